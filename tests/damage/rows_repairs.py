@@ -231,7 +231,7 @@ def sole_voter(t: Trial) -> None:
 
 def make_garbage(t: Trial, mebibytes: int) -> None:
     for _ in range(mebibytes):
-        equal(t.members[0].request("PUT", "/v1/kv/garbage", bytes(1 << 20)).status // 100, 2)
+        equal(t.members[0].request("PUT", "/v1/kv/garbage", os.urandom(1 << 20)).status // 100, 2)
     t.checkpoint()
     t.write({"garbage": b"gone"})
     t.compact()

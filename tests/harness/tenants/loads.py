@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import uuid
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
@@ -97,7 +98,7 @@ def unfinished(crowd: Crowd, request: Request, sent: int) -> Request:
 
 
 def upload(crowd: Crowd) -> Request:
-    return crowd.api.put(KEY, b"v" * MIB)
+    return crowd.api.put(KEY, os.urandom(MIB))
 
 
 def sending(data: bytes, pause: float = 0) -> Callable[[Exchange], Awaitable[None]]:
@@ -120,7 +121,7 @@ async def send_messages(crowd: Crowd, count: int, request: Request, *, reads: bo
 
 @load("keys", UNARY, until=(1, ("403", "429", "grpc-8")))
 async def values(crowd: Crowd) -> None:
-    await crowd.repeat(4, lambda: crowd.api.put(f"{GREEDY}/quota/{unique()}", b"v" * 64 * KIB))
+    await crowd.repeat(4, lambda: crowd.api.put(f"{GREEDY}/quota/{unique()}", os.urandom(64 * KIB)))
 
 
 @load("leases", UNARY, until=(1, ("403", "429", "503", "grpc-8")), slow=(H2C, GATEWAY))

@@ -2,8 +2,8 @@
 
 import asyncio
 import contextlib
+import secrets
 import time
-import uuid
 from collections.abc import AsyncIterator
 
 from .node import MIB, NEIGHBOUR, PASSWORD, PATIENCE_SECONDS, Node
@@ -40,7 +40,7 @@ class Session:
         self.credentials = bearer(self.api.token(await self.call(self.api.login(NEIGHBOUR, PASSWORD))))
 
     async def write(self, size: int = 128) -> None:
-        self.value = uuid.uuid4().hex.encode().ljust(size, b"v")
+        self.value = secrets.token_urlsafe(size)[:size].encode()
         self.revisions.append(self.api.revision(await self.call(self.api.put(self.key, self.value))))
 
     async def read(self) -> None:

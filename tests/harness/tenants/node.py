@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import json
+import os
 import re
 import subprocess
 import tempfile
@@ -85,7 +86,7 @@ class Node:
         self.lease = HTTP1.api.lease(self.call(HTTP1.api.grant(), GREEDY))
 
     def put(self, key: str, size: int) -> int:
-        return HTTP1.api.revision(self.call(HTTP1.api.put(key, b"v" * size), GREEDY_ROOT))
+        return HTTP1.api.revision(self.call(HTTP1.api.put(key, os.urandom(size)), GREEDY_ROOT))
 
     def compact(self, revision: int) -> None:
         self.call(post("/v1/compact", {"revision": revision}), GREEDY_ROOT)

@@ -154,9 +154,11 @@ impl Generator {
     }
 
     fn value(&mut self) -> Bytes {
-        // Two of the four are large enough for the value files.
-        let digit = self.below(4);
-        digit.to_string().repeat(if digit % 2 == 0 { 1 } else { 600 }).into()
+        // Three of the five are large enough for the value files: one too small to be compressed, one that is, and one that gains nothing.
+        match self.below(5) {
+            4 => crate::harness::noise(4, 1_200).into(),
+            digit => digit.to_string().repeat([1, 600, 1, 1_200][usize::try_from(digit).unwrap()]).into(),
+        }
     }
 
     fn put(&mut self) -> PutRequest {

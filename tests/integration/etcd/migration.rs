@@ -27,7 +27,7 @@ async fn maintenance(address: &str) -> MaintenanceClient<Channel> {
 }
 
 /// What `etcdctl snapshot save` writes to a file.
-pub(super) async fn save(address: &str) -> Vec<u8> {
+pub(crate) async fn save(address: &str) -> Vec<u8> {
     let mut pieces = maintenance(address).await.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
     let mut file = Vec::new();
     while let Some(piece) = pieces.message().await.unwrap() {

@@ -16,7 +16,7 @@ mod generator;
 mod installers;
 mod last_leader;
 mod members;
-mod migration;
+pub(crate) mod migration;
 mod shadow;
 mod side;
 mod stream_errors;

@@ -157,8 +157,8 @@ impl Worker {
     fn choose(&mut self) -> (Bytes, Call) {
         let shared_key = Bytes::from(format!("shared/{}", self.random.below(SHARED_KEYS)));
         self.written += 1;
-        let mut value = format!("{}-{}", self.id, self.written);
-        value.extend(std::iter::repeat_n('.', self.shared.plan.value_bytes));
+        let mut value = format!("{}-{}.", self.id, self.written).into_bytes();
+        value.extend(super::noise(0, self.shared.plan.value_bytes));
         let value = Bytes::from(value);
         let at_seen = self.seen.get(&shared_key).copied().map_or(Condition::Present, Condition::ModRevision);
         let put = |condition| Call::Put { value, condition };

@@ -91,3 +91,13 @@ impl Random {
         self.next() % limit
     }
 }
+
+/// A value that does not compress, for a test that depends on what it takes on the disk or on the wire.
+pub(crate) fn noise(seed: u64, bytes: usize) -> Vec<u8> {
+    let (mut random, mut value) = (Random(seed), Vec::with_capacity(bytes + 8));
+    while value.len() < bytes {
+        value.extend_from_slice(&random.next().to_le_bytes());
+    }
+    value.truncate(bytes);
+    value
+}

@@ -13,7 +13,7 @@ use kuberaft::types::{ClusterId, Condition, Revision};
 use serde_json::Value;
 use tokio_stream::StreamExt;
 
-use crate::harness::{Cluster, Node, PATIENCE, fail, report, run, runtime, succeed, until};
+use crate::harness::{Cluster, Node, PATIENCE, fail, noise, report, run, runtime, succeed, until};
 
 /// Writes that are acknowledged before a backup is taken under load.
 const WRITES_BEFORE: u64 = 50;
@@ -127,7 +127,7 @@ fn damaged_backups_are_refused_and_leave_nothing_behind() {
     let mut cluster = Cluster::start(1);
     let directory = cluster.directory.path().to_owned();
     for number in 0..20 {
-        cluster.nodes[0].put(&format!("key-{number}"), vec![b'v'; 50_000]).unwrap();
+        cluster.nodes[0].put(&format!("key-{number}"), noise(number, 50_000)).unwrap();
     }
     let endpoint = cluster.nodes[0].client.address();
     succeed(&directory, &["snapshot", "save", "a.snapshot", "--endpoints", &endpoint]);

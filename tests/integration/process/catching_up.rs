@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::snapshots::agree;
-use crate::harness::{Load, Plan, Relayed, until};
+use crate::harness::{Load, Plan, Relayed, noise, until};
 
 #[test]
 fn the_log_is_kept_for_a_transfer_that_makes_progress() {
@@ -15,7 +15,7 @@ fn the_log_is_kept_for_a_transfer_that_makes_progress() {
     cluster.nodes[away].kill();
     for number in 0..24 {
         until("the write is taken", || {
-            cluster.nodes[leader].put(&format!("large-{number}"), vec![7; 1 << 20]).ok()
+            cluster.nodes[leader].put(&format!("large-{number}"), noise(number, 1 << 20)).ok()
         });
     }
     let addresses = vec![cluster.nodes[leader].client.address()];

@@ -12,7 +12,7 @@ use kuberaft::storage::wal::Options;
 use kuberaft::storage::{Checkpoint, DataDir, Staging, StateStore, StorageError};
 use kuberaft::types::{ClusterId, LeaseId, LogIndex, LogPosition, Revision, RowRevision, Term};
 
-use crate::harness::{Cluster, Folder, report, until};
+use crate::harness::{Cluster, Folder, noise, report, until};
 
 /// Named in the environment of the process that has the small disk: where that is.
 const SMALL_DISK: &str = "KUBERAFT_TEST_SMALL_DISK";
@@ -177,7 +177,7 @@ fn a_node_without_room_for_a_snapshot_refuses_it_runs_on_and_takes_it_when_there
     ];
     let mut cluster = Cluster::start_with(1, &flags);
     for number in 0..300 {
-        cluster.nodes[0].put(&format!("key-{number}"), vec![b'v'; 32 << 10]).unwrap();
+        cluster.nodes[0].put(&format!("key-{number}"), noise(number, 32 << 10)).unwrap();
     }
     until("the log was cut", || cluster.nodes[0].status().filter(|status| status.snapshot_index.0 > 250));
 

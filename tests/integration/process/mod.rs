@@ -12,6 +12,7 @@ mod catching_up;
 mod chaos;
 mod chaos_faults;
 mod command_line;
+mod compression;
 mod connections;
 mod contexts;
 mod costly;

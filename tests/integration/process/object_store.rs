@@ -84,7 +84,8 @@ impl ObjectStore {
 
 /// One node with some megabytes, and how it is asked for a backup.
 fn filled() -> (Cluster, String) {
-    let cluster = Cluster::start(1);
+    // The backup must be large enough for an upload in several parts.
+    let cluster = Cluster::start_with(1, &["--compress-values=false"]);
     for number in 0..VALUES {
         let value = number.to_string().repeat(VALUE_BYTES);
         cluster.nodes[0].put(&format!("key-{number}"), value[..VALUE_BYTES].to_owned()).unwrap();

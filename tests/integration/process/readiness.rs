@@ -13,7 +13,7 @@ use kuberaft::storage::DataDir;
 use kuberaft::storage::wal::Options;
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Node, PATIENCE, Process, program, succeed, until};
+use crate::harness::{Cluster, Node, PATIENCE, Process, noise, program, succeed, until};
 
 /// "key", as etcd's JSON API spells it.
 const KEY: &str = "a2V5";
@@ -63,7 +63,7 @@ fn no_probe_passes_before_a_new_member_has_the_keys_and_votes() {
     let mut cluster = Cluster::start_with(1, &["--admit=anyone"]);
     for number in 0..8 {
         let key = format!("key-{number}");
-        until("the write succeeds", || cluster.nodes[0].put(&key, vec![b'v'; 1 << 20]).ok());
+        until("the write succeeds", || cluster.nodes[0].put(&key, noise(number, 1 << 20)).ok());
     }
     let applied = cluster.nodes[0].status().unwrap().applied_index;
     let new = cluster.prepare_later(&[0], &["--join=auto", "--election-timeout=1s"]);

@@ -9,7 +9,7 @@ use kuberaft::client::{ClientError, Consistency};
 use serde_json::{Value, json};
 
 use super::snapshots::{agree, disk_bytes};
-use crate::harness::{Cluster, Node, SmallDisk, until};
+use crate::harness::{Cluster, Node, SmallDisk, noise, until};
 
 const MIB: u64 = 1 << 20;
 const RESERVE_BYTES: u64 = 48 * MIB;
@@ -22,7 +22,7 @@ const SMALL: [&str; 4] = [
 ];
 
 fn value(number: usize) -> Vec<u8> {
-    vec![number.to_le_bytes()[0]; 256 << 10]
+    noise(number as u64, 256 << 10)
 }
 
 fn on_small_disks(size: usize, bytes: u64, flags: &[&str]) -> Option<(Cluster, Vec<SmallDisk>)> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kuberaft::client::StatusReport;
 
-use crate::harness::{Cluster, Load, Node, Plan, is_quick, now, report, until};
+use crate::harness::{Cluster, Load, Node, Plan, is_quick, noise, now, report, until};
 
 /// A log that is cut often and in small steps.
 const SMALL_LOG: [&str; 4] = [
@@ -175,7 +175,7 @@ fn overwriting_a_few_keys_forever_takes_a_bounded_part_of_the_disk() {
     let cluster = Cluster::start_with(1, &flags);
     let node = &cluster.nodes[0];
     let (mut most, mut most_log) = (0, 0);
-    let value = vec![b'v'; VALUE_BYTES];
+    let value = noise(0, VALUE_BYTES);
     let began = Instant::now();
     for number in 0..writes / 8 {
         std::thread::scope(|scope| {

@@ -10,7 +10,7 @@ use super::access::{check_tenants, declare_tenants};
 use super::archive::{archived, archiver, start_archiver};
 use super::archive_faults::{now, restored, until_restored};
 use super::released::{converge, request};
-use crate::harness::{Cluster, Load, Plan, fail, until};
+use crate::harness::{Cluster, Load, Plan, fail, noise, until};
 
 /// Writes that must be acknowledged in each mixture of versions.
 const WRITES: u64 = 300;
@@ -98,7 +98,7 @@ fn the_last_release_and_this_version_reach_equal_states_by_the_log_and_by_snapsh
         cluster.insist(&["transfer-leader", "--to", &cluster.nodes[leader].name], &["already"]);
         cluster.nodes[away].stop();
         let write = |key: &str, byte: u8| {
-            until("a write", || cluster.nodes[leader].put(key, vec![byte; 200_000]).ok()).revision
+            until("a write", || cluster.nodes[leader].put(key, noise(byte.into(), 200_000)).ok()).revision
         };
         let first = write("kept", 0);
         for byte in 1..20 {

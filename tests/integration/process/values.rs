@@ -101,7 +101,7 @@ fn every_kind_of_read_gets_a_value_from_the_disk() {
 
 #[test]
 fn a_damaged_value_fails_its_reads_and_backups_and_a_write_that_needs_it() {
-    let mut cluster = cold(2, 4096, &["--log-scrub-interval=100ms"]);
+    let mut cluster = cold(2, 4096, &["--log-scrub-interval=100ms", "--compress-values=false"]);
     flip(&cluster.nodes[0].data().join("data/values/1"), 100, 1);
     until("the scrubber finds it", || {
         cluster.nodes[0].log().contains("no member has a good copy").then_some(())

@@ -291,7 +291,7 @@ mod tests {
         for refusal in AccessError::ALL {
             assert_eq!(AccessError::of(&Ok(refusal.into_result(Revision(1)))), Some(*refusal));
         }
-        assert_eq!(AccessError::ALL.len(), AccessError::WrongPhase as usize + 1);
+        assert_eq!(AccessError::ALL.len(), AccessError::Garbled as usize + 1);
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub(super) struct RowSum {
     pub(super) bytes: u64,
     /// What the memory quota counts.
     pub(super) resident_bytes: u64,
+    /// What compression takes off `bytes`. It may differ among replicas, so apply decides nothing by it.
+    pub(super) saved_bytes: u64,
     /// Sum of their digests.
     pub(super) digest: u64,
 }
@@ -35,6 +37,7 @@ impl RowSum {
         Self {
             bytes: bytes as u64,
             resident_bytes: super::quota::resident_bytes(row, bytes) as u64,
+            saved_bytes: row.saved_bytes() as u64,
             digest: row.digest(),
         }
     }
@@ -44,6 +47,7 @@ impl AddAssign for RowSum {
     fn add_assign(&mut self, other: Self) {
         self.bytes = self.bytes.wrapping_add(other.bytes);
         self.resident_bytes = self.resident_bytes.wrapping_add(other.resident_bytes);
+        self.saved_bytes = self.saved_bytes.wrapping_add(other.saved_bytes);
         self.digest = self.digest.wrapping_add(other.digest);
     }
 }
@@ -52,6 +56,7 @@ impl SubAssign for RowSum {
     fn sub_assign(&mut self, other: Self) {
         self.bytes = self.bytes.wrapping_sub(other.bytes);
         self.resident_bytes = self.resident_bytes.wrapping_sub(other.resident_bytes);
+        self.saved_bytes = self.saved_bytes.wrapping_sub(other.saved_bytes);
         self.digest = self.digest.wrapping_sub(other.digest);
     }
 }

@@ -3,7 +3,12 @@
 pub use super::access::restored::{
     OldFences, empty_rows, is_ahead_of_restored, with_etcd_remains, without_logins,
 };
-pub use super::codec::{AccessRecord, check_decodable};
+#[cfg(any(test, feature = "fuzzing"))]
+pub use super::codec::compressed::fuzzing;
+pub use super::codec::{
+    AccessRecord, EntryError, EntryFrames, check_decodable, command_bytes, compress_entry, decode_entry,
+    decode_outline,
+};
 pub use super::follow::abridged::{ABRIDGED_LEVEL, AbridgedRevision};
 pub use super::holdings::{Holding, lease_bytes, leases_of_user, outcomes_of_user, user_of_lease};
 pub use super::limits::{
@@ -12,12 +17,16 @@ pub use super::limits::{
 };
 pub use super::quota::MEMORY_QUOTA_LEVEL;
 pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
+pub use super::row::{compressed_stub, stored_len, stored_value, with_stored_value};
 pub use super::submission::{SubmitError, SubmitResult};
-pub use super::times::{TimeError, TimeMark, mark_time, revision_at, stored_bytes, time_of_revision};
+pub use super::times::{
+    TimeError, TimeMark, mark_time, revision_at, snapshot_bytes_max, stored_bytes, time_of_revision,
+};
+pub use super::values::compression::{COMPRESSION_LEVEL, compress};
 pub use super::values::{
-    ApplyHold, CacheUsage, Caching, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, LARGE_VALUE_BYTES, PeerCopy,
-    PeerSearch, Repairs, ValueCache, ValueError, ValueFault, ValueHome, ValueName, ValuePeers, ValueSource,
-    copy_for_peer, load_rows, scrub_rows, verify_values, whole_records,
+    ApplyHold, CacheUsage, Caching, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, LARGE_VALUE_BYTES, NOWHERE,
+    PeerCopy, PeerSearch, Repairs, ValueCache, ValueError, ValueFault, ValueHome, ValueName, ValuePeers,
+    ValueSource, copy_for_peer, load_rows, scrub_rows, verify_values, whole_records,
 };
 pub use super::watch::compacted::{CompactedHistory, keep_compacted, release_compacted};
 use super::{Answer, Command, Keys, MigratedState, Model, Row, Store, Submission, View, WatchHub, WatcherId};

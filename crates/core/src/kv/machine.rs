@@ -339,13 +339,13 @@ impl Store {
             results.push(match op {
                 Op::Put { key, value, lease } => {
                     let kept = if value.is_none() { self.get(key).map(|row| self.loaded(row)) } else { None };
-                    let at = *next;
+                    let (at, frame) = (*next, value.as_ref().and_then(|value| self.now.frames.of(value)));
                     let change = self.now.change(key, |there| {
                         let (created, version) = there
                             .map_or((at.main, 1), |there| (there.create_revision(), there.version() + 1));
                         let value = value.as_deref().unwrap_or_else(|| kept.as_ref().map_or(&[], Row::value));
                         let lease = lease.unwrap_or_else(|| there.map_or(LeaseId(0), Row::lease));
-                        Row::put(at, key, value, created, version, lease)
+                        Row::put_with_frame(at, key, (value, frame.as_deref()), created, version, lease)
                     });
                     let (create_revision, version) = (change.row.create_revision(), change.row.version());
                     let previous = change.previous().cloned();

@@ -46,7 +46,7 @@ pub use crate::compat::Record;
 pub use crate::types::{Condition, IdempotencyKey, IdempotencyKeyError};
 pub use check::{ShapeError, TxnLimits};
 pub use codec::CommandError;
-pub(crate) use codec::{AccessRecord, Undecodable, is_access_change};
+pub(crate) use codec::{AccessRecord, Undecodable, command_bytes, is_access_change};
 pub use cost::BriefWork;
 pub use digest::RecordDigest;
 pub use expiry::{KnownLeader, LeaseTimer, LogProgress};

@@ -96,14 +96,22 @@ pub fn mark_time(store: &mut Store, clock: ClockReading, changes: &mut Vec<State
     changes.push(StateRecord::Time(mark));
 }
 
-/// Returns an upper bound for the bytes of all records: [`View::size_bytes`], the marks and the users of leases.
+/// Returns what all records take as they are stored: [`View::size_bytes`] less what compression saves, the marks and the users of leases.
 #[must_use]
 pub fn stored_bytes(view: &View) -> u64 {
     let marks = view.times.full.sum() * CHUNK_MARKS + view.times.last.len();
-    view.size_bytes()
+    view.size_bytes() - view.saved_bytes()
         + view.memory_quota().map_or(0, |_| super::codec::QUOTA_BYTES as u64)
         + view.leases.owner_bytes()
         + (marks * TIME_MARK_BYTES) as u64
+}
+
+/// Returns an upper bound for the bytes of a snapshot's chunks.
+#[must_use]
+pub fn snapshot_bytes_max(view: &View) -> u64 {
+    // A record adds the length of its frame, and a repair may have replaced a frame with a somewhat longer one.
+    let stored = stored_bytes(view);
+    stored + (stored / 8).min(view.saved_bytes())
 }
 
 /// Returns when a revision was made, unless it is compacted or from before the cluster recorded times.

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use smallvec::SmallVec;
 
 use super::access::InForce;
-use super::codec::{COMPACTION_BYTES, LEASE_BYTES, QUOTA_BYTES};
+use super::codec::{COMPACTION_BYTES, EntryFrames, LEASE_BYTES, QUOTA_BYTES};
 use super::digest::{digest_bytes, digest_quota, digest_state};
 use super::history::{ChangeCounts, History, RowSum};
 use super::lease::Leases;
@@ -36,6 +36,8 @@ pub struct View {
     pub(super) stub_bytes_min: usize,
     /// Where a failed load of a stub is noted.
     pub(super) read_failure: Option<Arc<OnceLock<ValueError>>>,
+    /// Those of the entry that is being applied.
+    pub(super) frames: EntryFrames,
     pub(super) in_force: Arc<InForce>,
     /// What each tenant's keys and values take, in the order of the prefixes.
     pub(super) tenant_bytes: Arc<[u64]>,
@@ -91,6 +93,7 @@ impl View {
             memory_quota: None,
             stub_bytes_min: usize::MAX,
             read_failure: None,
+            frames: EntryFrames::default(),
             in_force: Arc::default(),
             tenant_bytes: Arc::default(),
             rows: RowSum::default(),
@@ -340,6 +343,10 @@ impl View {
     #[must_use]
     pub fn resident_bytes(&self) -> u64 {
         self.rows.resident_bytes + self.leases.bytes() - self.resident_history_bytes()
+    }
+
+    pub(super) fn saved_bytes(&self) -> u64 {
+        self.rows.saved_bytes
     }
 
     pub(super) fn resident_history_bytes(&self) -> u64 {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Configuration;
+use crate::kv::command_bytes;
 use crate::types::{LogIndex, LogPosition, LogTime, NodeId, Term};
 
 /// One log entry: term, index, type and command.
@@ -100,7 +101,7 @@ impl Entry {
         const OVERHEAD_BYTES: usize = 24;
         let data = match &self.payload {
             Payload::Noop => 0,
-            Payload::Command(command) => command.len(),
+            Payload::Command(command) => command_bytes(command),
             Payload::Configuration(configuration) => configuration.encode().len(),
         };
         OVERHEAD_BYTES + data

@@ -17,6 +17,7 @@ use super::role::{Batch, Leader, ROUNDS_REMEMBERED, Role};
 use super::{
     Configuration, Effect, Entry, ForwardAnswer, Observation, Payload, Raft, Refusal, RefusalReason, Signal,
 };
+use crate::kv::command_bytes;
 use crate::types::{Instant, LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, Term};
 
 /// Batches on their way before writes are held back to share one.
@@ -180,7 +181,7 @@ impl Leading<'_> {
                 Origin::Local => self.node.proposals.on_appended(id, position),
                 Origin::Peer(peer) => answers.entry(peer).or_default().push((id, Ok(position))),
             }
-            bytes += command.len();
+            bytes += command_bytes(&command);
             payloads.push(Payload::Command(command));
         }
         // Before the entries themselves, so that the follower knows whose they are when they are applied.
@@ -209,9 +210,9 @@ impl Leading<'_> {
         let mut bytes = self.node.unfinished_bytes(self.leader.uncommitted_bytes());
         let mut answers = Vec::new();
         for (id, command) in proposals {
-            bytes += command.len();
+            bytes += command_bytes(&command);
             if self.node.is_too_much(bytes) {
-                bytes -= command.len();
+                bytes -= command_bytes(&command);
                 answers.push((id, Err(Refusal::not_applied(RefusalReason::Overloaded))));
             } else {
                 self.node.proposals.enqueue(Queued { origin: Origin::Peer(from), id, command });

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::node::Node;
 use super::{Entry, Refusal};
+use crate::kv::command_bytes;
 use crate::types::{LogIndex, LogPosition, NodeId, ProposalId, ReadId, Session, StateDigest, Term};
 
 /// Anything that arrives from a peer.
@@ -84,7 +85,7 @@ impl Message {
                 (append.entries.len(), append.entries.iter().map(Entry::size_bytes).sum())
             }
             Self::Signal(Signal::Forward { proposals }) => {
-                (proposals.len(), proposals.iter().map(|(_, command)| command.len()).sum())
+                (proposals.len(), proposals.iter().map(|(_, command)| command_bytes(command)).sum())
             }
             Self::Signal(Signal::Forwarded { answers }) => (answers.len(), 0),
             Self::Signal(_) | Self::Promise(_) => (0, 0),

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::{
     Effect, Entry, ForwardAnswer, Payload, Proposal, Refusal, RefusalReason, Rules, Signal, WriteOutcome,
 };
+use crate::kv::command_bytes;
 use crate::types::{Instant, LogIndex, LogPosition, NodeId, ProposalId, Term};
 use crate::wall_time::without_time;
 
@@ -101,10 +102,10 @@ impl Proposals {
     fn advance(&mut self, id: ProposalId, stage: ProposalStage) -> Option<ProposalStage> {
         let waiting = self.waiting.get_mut(&id)?;
         if let ProposalStage::Forwarded(command) | ProposalStage::Appended(_, Some(command)) = &stage {
-            self.forwarded_bytes += command.len();
+            self.forwarded_bytes += command_bytes(&command);
         }
         if let ProposalStage::Forwarded(command) = &stage {
-            self.unanswered_bytes += command.len();
+            self.unanswered_bytes += command_bytes(&command);
         }
         let before = std::mem::replace(&mut waiting.stage, stage);
         self.leave(&before);
@@ -115,15 +116,16 @@ impl Proposals {
         match stage {
             // Not there if it was taken out to be moved on.
             ProposalStage::Queued(place) => {
-                self.queue_bytes -= self.queue.remove(place).map_or(0, |queued| queued.command.len());
+                self.queue_bytes -=
+                    self.queue.remove(place).map_or(0, |queued| command_bytes(&queued.command));
             }
             ProposalStage::Forwarded(command) => {
-                self.forwarded_bytes -= command.len();
-                self.unanswered_bytes -= command.len();
+                self.forwarded_bytes -= command_bytes(&command);
+                self.unanswered_bytes -= command_bytes(&command);
             }
             ProposalStage::Appended(position, command) => {
                 self.appended.remove(position);
-                self.forwarded_bytes -= command.as_ref().map_or(0, Bytes::len);
+                self.forwarded_bytes -= command.as_deref().map_or(0, command_bytes);
             }
         }
     }
@@ -139,7 +141,7 @@ impl Proposals {
     pub(super) fn enqueue(&mut self, queued: Queued) -> u64 {
         let place = self.next_place;
         self.next_place += 1;
-        self.queue_bytes += queued.command.len();
+        self.queue_bytes += command_bytes(&queued.command);
         self.queue.insert(place, queued);
         place
     }
@@ -147,7 +149,7 @@ impl Proposals {
     /// The next queued write.
     pub(super) fn dequeue(&mut self) -> Option<Queued> {
         let (_, queued) = self.queue.pop_first()?;
-        self.queue_bytes -= queued.command.len();
+        self.queue_bytes -= command_bytes(&queued.command);
         Some(queued)
     }
 
@@ -172,7 +174,7 @@ impl Proposals {
         self.queue.retain(|_, queued| {
             if let Origin::Peer(peer) = queued.origin {
                 remote.entry(peer).or_default().push(queued.id);
-                bytes += queued.command.len();
+                bytes += command_bytes(&queued.command);
             }
             queued.origin == Origin::Local
         });
@@ -340,7 +342,7 @@ impl Proposals {
         let mut answers: BTreeMap<NodeId, Vec<ForwardAnswer>> = BTreeMap::new();
         let refused: Vec<_> = self.queue.extract_if(.., |_, queued| !frees_space(&queued.command)).collect();
         for (_, Queued { origin, id, command }) in refused {
-            self.queue_bytes -= command.len();
+            self.queue_bytes -= command_bytes(&command);
             match origin {
                 Origin::Local => self.fail(id, refusal, out),
                 Origin::Peer(peer) => answers.entry(peer).or_default().push((id, Err(refusal))),
@@ -354,7 +356,7 @@ impl Proposals {
     /// Checks the counts against each other. The bytes of the queue are added up only while it is short.
     pub(super) fn assert_invariants(&self) {
         const SHORT: usize = 8;
-        let queued = || self.queue.values().map(|queued| queued.command.len()).sum::<usize>();
+        let queued = || self.queue.values().map(|queued| command_bytes(&queued.command)).sum::<usize>();
         if self.queue.len() <= SHORT {
             assert_eq!(self.queue_bytes, queued(), "bytes of the {} writes in the queue", self.queue.len());
         }

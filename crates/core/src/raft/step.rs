@@ -22,6 +22,7 @@ use super::{
     AdminRefusal, Effect, Event, HaltReason, HardState, Message, Observation, Promise, Proposal, Refusal,
     RefusalReason, Settings, SettingsError, Signal, WriteOutcome,
 };
+use crate::kv::command_bytes;
 use crate::types::{Instant, NodeId, ProposalId, ReadId, RequestId, Term};
 
 /// The consensus state of one node.
@@ -321,11 +322,11 @@ impl Raft {
             }
         };
         for proposal in proposals {
-            bytes += proposal.command.len();
+            bytes += command_bytes(&proposal.command);
             if self.node.is_too_much(bytes) {
                 let refusal = Refusal::not_applied(RefusalReason::Overloaded);
                 out.push(Effect::ProposalFailed { id: proposal.id, refusal });
-                bytes -= proposal.command.len();
+                bytes -= command_bytes(&proposal.command);
             } else {
                 self.node.proposals.add_local(proposal);
             }

@@ -219,7 +219,8 @@ fn code_of(refusal: AccessError) -> ErrorCode {
         AccessError::PermissionDenied | AccessError::UnknownUser => ErrorCode::Forbidden,
         AccessError::NotEnabledYet => ErrorCode::NoQuorum,
         AccessError::OverQuota | AccessError::TooManyLeases => ErrorCode::NoSpace,
-        AccessError::TooManyOutcomes => ErrorCode::Overloaded,
+        // Both tell the client that it may send the write again.
+        AccessError::TooManyOutcomes | AccessError::Garbled => ErrorCode::Overloaded,
         AccessError::OutcomeTooLarge => ErrorCode::TooLarge,
         _ => ErrorCode::Invalid,
     }

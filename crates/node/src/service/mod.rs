@@ -105,6 +105,11 @@ pub mod internal {
     pub fn wait_until_ready(rules: &mut super::RuleSettings) {
         rules.waits_until_ready = true;
     }
+
+    /// Sets whether this member compresses the large values of the writes that it takes.
+    pub fn compress_values(rules: &mut super::RuleSettings, compresses: bool) {
+        rules.compresses = compresses;
+    }
 }
 
 use crate::driver::Handle;

@@ -22,6 +22,8 @@ pub struct RuleSettings {
     pub hashes_compactions: bool,
     /// Calls of etcd's API wait until the node has been ready once. Default false.
     pub(super) waits_until_ready: bool,
+    /// Large values of new writes are compressed, once the feature level allows it. Default true.
+    pub(super) compresses: bool,
 }
 
 impl Default for RuleSettings {
@@ -31,6 +33,7 @@ impl Default for RuleSettings {
             settle_time: None,
             hashes_compactions: false,
             waits_until_ready: false,
+            compresses: true,
         }
     }
 }

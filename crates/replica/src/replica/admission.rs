@@ -4,8 +4,8 @@
 use bytes::Bytes;
 
 use super::CoreOutput;
-use crate::kv::internal::{check_decodable, time_of};
-use crate::kv::{Command, CommandError, Submission};
+use crate::kv::internal::{check_decodable, decode_outline, time_of};
+use crate::kv::{Command, CommandError};
 use crate::raft::{Entry, Event, Message, Payload, Refusal, RefusalReason, Signal, Snapshot, Unfit};
 use crate::types::{FeatureLevel, LogIndex};
 
@@ -74,7 +74,7 @@ fn check_entry(entry: &Entry, understood: FeatureLevel) -> Result<(), MessageRef
         Payload::Noop => FeatureLevel(0),
         Payload::Configuration(configuration) => configuration.feature_level,
         Payload::Command(data) => {
-            Submission::decode(data).map_err(|source| MessageRefused::Entry { index, source })?;
+            decode_outline(data).map_err(|source| MessageRefused::Entry { index, source })?;
             Command::feature_level(data)
         }
     };
@@ -101,7 +101,7 @@ fn check_forwarded(data: &Bytes) -> Result<(), MessageRefused> {
 pub(super) fn without_unappliable(event: Event, level: FeatureLevel, out: &mut CoreOutput) -> Event {
     // Only the leader adds a time. A second one would make the entry undecodable.
     let is_known = |data: &Bytes| {
-        time_of(data).is_none() && Command::feature_level(data) <= level && Submission::decode(data).is_ok()
+        time_of(data).is_none() && Command::feature_level(data) <= level && decode_outline(data).is_ok()
     };
     let refusal = Refusal::not_applied(RefusalReason::ClusterVersion);
     match event {

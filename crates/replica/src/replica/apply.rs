@@ -12,10 +12,11 @@ use super::shared_store::StoreWriter;
 use super::snapshot::{Cut, PendingLoads};
 use super::turn::Completion;
 use super::{BatchChanges, SharedStore, StoreGuard};
-use crate::kv::access::AccessChange;
+use crate::kv::access::{AccessChange, AccessError};
 use crate::kv::internal::{
-    ApplyHold, ClockReading, GIVE_UP_DISK_AFTER, StateMachine, StateRecord, SubmitResult, ValueCache,
-    ValueError, ValueFault, holds_previous, mark_time, release_previous, stored_bytes, time_of,
+    ApplyHold, ClockReading, EntryError, EntryFrames, GIVE_UP_DISK_AFTER, StateMachine, StateRecord,
+    SubmitError, SubmitResult, ValueCache, ValueError, ValueFault, decode_entry, holds_previous, mark_time,
+    release_previous, stored_bytes, time_of,
 };
 use crate::kv::{self, Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
@@ -331,7 +332,7 @@ impl Apply {
         &mut self,
         store: &mut StoreWriter<'_>,
         work: &mut BriefWork,
-        submission: Submission,
+        (submission, frames): (Submission, EntryFrames),
         changes: &mut Vec<StateRecord>,
     ) -> Result<SubmitResult, ValueError> {
         let loads = match &submission.work {
@@ -353,7 +354,9 @@ impl Apply {
         // A follower compacts only because its source has.
         let was_asked = compacts || store.access().follow().is_passive();
         let (index, time, before) = (self.applied.index, self.time, changes.len());
-        let execute = |store: &mut kv::Store| store.execute(level, index, time, submission, changes);
+        let execute = |store: &mut kv::Store| {
+            frames.lend(store, |store| store.execute(level, index, time, submission, changes))
+        };
         let answer = if loads { store.loading(execute) } else { Ok(execute(store)) };
         let answer = answer.inspect_err(|_| changes.truncate(before))?;
         if store.compact_revision() > compacted {
@@ -385,9 +388,17 @@ impl Apply {
         );
         let position = entry.position();
         let submission = match &entry.payload {
-            Payload::Command(data) => {
-                Some(Submission::decode(data).map_err(|source| Unappliable { position, source })?)
-            }
+            Payload::Command(data) => match decode_entry(data) {
+                Ok(decoded) => Some(decoded),
+                Err(EntryError::Undecodable(source)) => return Err(Unappliable { position, source }),
+                Err(EntryError::Garbled) => {
+                    tracing::error!(%position, "refused a write whose compressed value is damaged");
+                    let refusal =
+                        SubmitError::Denied { refusal: AccessError::Garbled, revision: store.revision() };
+                    out.answers.extend(proposal.map(|id| (id, Err(refusal))));
+                    None
+                }
+            },
             Payload::Noop | Payload::Configuration(_) => None,
         };
         let is_migrated = matches!(&entry.payload, Payload::Command(data) if Command::is_migrated(data));
@@ -404,7 +415,7 @@ impl Apply {
                 self.configuration = (entry.index, Arc::clone(configuration));
             }
         }
-        if let Some(submission) = submission {
+        if let Some((submission, frames)) = submission {
             let answer = match submission.work {
                 Work::Command(command) if store.ignores(&command, entry.term) => {
                     Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
@@ -412,7 +423,7 @@ impl Apply {
                 Work::Command(command) if is_migrated => store
                     .execute_migrated(entry.index, entry.time, command, &mut out.changes)
                     .map_err(Into::into),
-                _ => match self.execute(store, work, submission, &mut out.changes) {
+                _ => match self.execute(store, work, (submission, frames), &mut out.changes) {
                     Ok(answer) => answer,
                     Err(error) => return Ok(Some(error)),
                 },

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crate::kv::View;
 use crate::kv::internal::StateRecord;
+use crate::storage::internal::pause_after;
 use crate::storage::state::internal::DiskPressure;
 use crate::storage::{Checkpoint, CheckpointStore, StorageError};
 use crate::types::{Instant, LeaseId, LogPosition};
@@ -26,7 +27,7 @@ const RECORDS_BYTES_MAX: usize = 16 << 20;
 const BYTES_PER_PIECE: usize = 32 << 10;
 /// What a usual piece writes.
 const PIECE_BYTES: u64 = 4 * BYTES_PER_PIECE as u64;
-/// Between two pieces, at most. A rewrite is not urgent, and every write waits for the disk that it uses: a node that
+/// Between two pieces, at most, unless the disk is slow. A rewrite is not urgent, and every write waits for the disk that it uses: a node that
 /// wrote its pieces without a pause made the p99 of writes ten times as long.
 const PIECE_EVERY: Duration = Duration::from_millis(50);
 /// The same while no write would be delayed, or while writes are about to be rejected for lack of the space.
@@ -70,8 +71,9 @@ pub struct Checkpointer {
     records: Vec<StateRecord>,
     /// The place in `records` of each lease that has not ended since.
     lease_places: HashMap<LeaseId, usize>,
-    /// What `records` hold.
+    /// What `records` take on the disk, and in memory.
     bytes: usize,
+    held_bytes: usize,
     /// What `records` lead to; `None` if nothing came since the newest checkpoint.
     checkpoint: Option<Checkpoint>,
     live_bytes: u64,
@@ -85,6 +87,10 @@ pub struct Checkpointer {
     piece_at: Instant,
     /// Between two of them.
     piece_every: Duration,
+    /// The rewrite takes no pauses for the log's sake.
+    hurries: bool,
+    /// When the piece began that is being written.
+    piece_began: Option<Instant>,
     /// The newest checkpoint found no room.
     is_short: bool,
     /// The last entry that is committed and in the log, if apply may be further.
@@ -154,7 +160,7 @@ impl Checkpointer {
     fn is_full(&self) -> bool {
         // Each piece of a rewrite makes room for its share of changes. Otherwise apply would wait for all pieces at once.
         let owed_bytes = if self.is_rewriting { self.pieces_owed as usize * BYTES_PER_PIECE } else { 0 };
-        let is_much = self.records.len() >= RECORDS_MAX || self.bytes + owed_bytes >= RECORDS_BYTES_MAX;
+        let is_much = self.records.len() >= RECORDS_MAX || self.held_bytes + owed_bytes >= RECORDS_BYTES_MAX;
         self.view.is_some() || (is_much && !self.is_short)
     }
 
@@ -166,7 +172,7 @@ impl Checkpointer {
         if changes.installed {
             self.records.clear();
             self.lease_places.clear();
-            self.bytes = 0;
+            (self.bytes, self.held_bytes) = (0, 0);
             // What the snapshot took the place of is still there.
             self.is_rewriting = true;
         }
@@ -187,7 +193,8 @@ impl Checkpointer {
             },
             _ => {}
         }
-        self.bytes += record.size_bytes();
+        self.bytes += record.stored_bytes();
+        self.held_bytes += record.size_bytes();
         self.records.push(record);
     }
 
@@ -222,12 +229,13 @@ impl Checkpointer {
         self.records.clear();
         self.lease_places.clear();
         state.commit(checkpoint)?;
+        self.held_bytes = 0;
         let more = std::mem::take(&mut self.bytes) / BYTES_PER_PIECE;
         self.pieces_owed = u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1);
-        let hurries =
+        self.hurries =
             (self.is_rewriting || view.is_some()) && (is_idle || state.pressure() != DiskPressure::None);
         self.piece_every =
-            if hurries { PIECE_EVERY_MIN } else { PIECE_EVERY.min(self.interval / self.pieces_owed) };
+            if self.hurries { PIECE_EVERY_MIN } else { PIECE_EVERY.min(self.interval / self.pieces_owed) };
         if let Some(view) = view {
             self.begin(state, at, &view)?;
         } else if state.tend_replaced_files() {
@@ -263,6 +271,10 @@ pub trait CheckpointWork {
         state: &mut impl CheckpointStore,
     ) -> Result<Option<LogPosition>, StorageError>;
 
+    /// Takes the time at which the disk has finished the last [`CheckpointWork::work_on`]. The longer a piece took, the later comes
+    /// the next. Those that the next checkpoint is owed do not wait for that, so garbage still cannot outgrow the rewrite.
+    fn note_finished(&mut self, now: Instant);
+
     /// Returns what the state's records took, as of the latest changes.
     #[must_use]
     fn live_bytes(&self) -> u64;
@@ -283,6 +295,7 @@ impl CheckpointWork for Checkpointer {
         let piece_is_due = if is_due { self.pieces_owed > 0 } else { now >= self.piece_at };
         if self.is_rewriting && piece_is_due {
             self.is_rewriting = state.continue_rewrite()?;
+            self.piece_began = Some(now);
             // A large piece counts as several. Otherwise apply would stand still during a rewrite of large values.
             let pieces = u32::try_from(state.piece_bytes() / PIECE_BYTES).unwrap_or(u32::MAX).max(1);
             self.pieces_owed = self.pieces_owed.saturating_sub(pieces);
@@ -294,6 +307,12 @@ impl CheckpointWork for Checkpointer {
         }
         self.due_at = now.after(self.interval);
         self.write(state)
+    }
+
+    fn note_finished(&mut self, now: Instant) {
+        if let Some(began) = self.piece_began.take().filter(|_| !self.hurries) {
+            self.piece_at = self.piece_at.max(now.after(pause_after(now.since(began))));
+        }
     }
 
     fn live_bytes(&self) -> u64 {

@@ -14,7 +14,8 @@ use bytes::Bytes;
 
 use crate::kv::access::AccessChange;
 use crate::kv::follow::FollowChange;
-use crate::kv::{Action, Command, Op, Submission, Txn, Work};
+use crate::kv::internal::decode_outline;
+use crate::kv::{Action, Command, Op, Txn, Work};
 use crate::raft::internal::ReserveLeft;
 
 /// No disk fills faster than this, in bytes per millisecond.
@@ -32,7 +33,7 @@ pub fn frees_space(command: &Bytes) -> bool {
             Op::Delete(_) | Op::Range(_) => true,
         })
     }
-    let action = match Submission::decode(command).map(|submission| submission.work) {
+    let action = match decode_outline(command).map(|submission| submission.work) {
         Ok(Work::Command(Command { action, .. })) => action,
         // A full disk must not keep a source fenced.
         Ok(Work::Access(AccessChange::Follow(change))) => return !matches!(*change, FollowChange::Mirror(_)),

@@ -521,3 +521,28 @@ fn late_changes_do_not_damage_a_snapshot_that_is_not_loaded_yet() {
     apply(&mut replica, &mut out);
     assert_eq!(replica.store.summary().hash, leader.hash());
 }
+
+#[test]
+fn a_write_whose_frame_was_damaged_before_the_log_is_refused_and_stops_nobody() {
+    use crate::kv::access::AccessError;
+    use crate::kv::internal::{SubmitError, compress_entry};
+
+    let Payload::Command(plain) = put(1, &"text".repeat(500)) else { unreachable!("it is a put") };
+    let sound = compress_entry(&plain, 1024).unwrap();
+    let mut garbled = sound.to_vec();
+    let text_at = garbled.windows(4).position(|bytes| bytes == b"text").unwrap();
+    garbled[text_at] ^= 1;
+    let committed = |(index, data): (u64, Bytes)| Committed {
+        entry: entry(index, 1, Payload::Command(data)),
+        proposal: Some(ProposalId(index)),
+    };
+    let entries = (1..).zip([garbled.into(), sound]).map(committed).collect();
+    let mut apply =
+        Apply::new(SharedStore::default(), snapshot::PendingLoads::default(), &Checkpoint::default());
+    let mut out = apply::BatchOutput::default();
+    apply.apply_batch(vec![ApplyInput::Entries(entries)], &mut out).unwrap();
+    let answers: Vec<_> =
+        out.answers.into_iter().map(|(_, answer)| answer.map(|result| result.revision)).collect();
+    let refused = SubmitError::Denied { refusal: AccessError::Garbled, revision: Revision(1) };
+    assert_eq!(answers, [Err(refused), Ok(Revision(2))]);
+}

@@ -27,6 +27,7 @@ pub mod fuzzing;
 pub mod inspect;
 pub(crate) mod legacy;
 mod lock;
+mod pace;
 pub mod space;
 pub mod state;
 mod sync_file_range;
@@ -54,6 +55,7 @@ pub mod internal {
     pub use super::data_dir::log_place::{find_log, place_log, refuse_lost_data};
     pub use super::data_dir::member_mark::mark_as_member;
     pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
+    pub use super::pace::pause_after;
     pub use super::state::internal::{CheckpointStore, StagingArea};
     pub use super::wal::salvage::salvage_log;
     pub use super::wal::scrub::{SegmentCheck, segment_checks};

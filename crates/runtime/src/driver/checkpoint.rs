@@ -182,6 +182,7 @@ pub(super) fn run<S: CheckpointStore>(
             };
             let written = room.timers[Stage::Checkpoint]
                 .time(work, |written| matches!(written, Ok(Some(position)) if *position != before))?;
+            checkpointer.note_finished(now());
             let index = state.checkpoint().applied.index;
             metrics.raft_snapshot_index.set(i64::try_from(index.0).unwrap_or(i64::MAX));
             // The tick of an idle node commits nothing.

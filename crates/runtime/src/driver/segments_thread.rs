@@ -1,5 +1,6 @@
 //! The segments' thread: makes room for the log ahead of need, and removes what it no longer needs.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Select};
@@ -9,11 +10,12 @@ use super::shutdown::ReplicaFailure;
 use crate::metrics::IntGauge;
 use crate::storage::StorageError;
 use crate::storage::files::Files;
+use crate::storage::internal::pause_after;
 use crate::storage::wal::{Preparation, SegmentRemoval};
 
 /// One removal pauses for at most this long in all, so that it keeps up with the log.
 const PAUSES_MAX: Duration = Duration::from_secs(1);
-/// Between two flushes of a segment that is prepared in time, and between two freed parts of an old one.
+/// At least between two flushes of a segment that is prepared in time, and between two freed parts of an old one.
 /// The log has the disk to itself meanwhile.
 const PAUSE: Duration = Duration::from_millis(15);
 
@@ -43,7 +45,12 @@ fn remove<F: Files>(removal: &SegmentRemoval<F>, jobs: &Receiver<SegmentJob<F>>)
 }
 
 fn prepare<F: Files>(preparation: &Preparation<F>) -> Result<(), StorageError> {
-    match preparation.run_paced(&|| std::thread::sleep(PAUSE)) {
+    let resumed = Cell::new(Instant::now());
+    let pause = || {
+        std::thread::sleep(pause_after(resumed.get().elapsed()).max(PAUSE));
+        resumed.set(Instant::now());
+    };
+    match preparation.run_paced(&pause) {
         // Nothing is lost yet: the log tries itself when it needs the segment, and may find room by then.
         Err(error) if error.is_full() => {
             tracing::warn!("the disk is too full for the log's next segment");

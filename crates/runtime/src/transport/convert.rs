@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::proto::{self, forwarded_answer, message::Body, refusal};
-use crate::kv::internal::proposed_bytes;
+use crate::kv::internal::{command_bytes, proposed_bytes};
 use crate::raft::{
     Append, Entry, Message, MessageSize, NUMBER_MAX, Payload, PayloadError, Promise, Refusal, RefusalReason,
     STATE_DIGESTS_MAX, Signal, Unfit, VoteRequest, WriteOutcome,
@@ -93,7 +93,7 @@ impl proto::Route {
     }
 }
 
-/// What the message takes on the wire at most, in bytes; exact within a few bytes an item.
+/// What the message takes on the wire at most, in bytes; exact within a few bytes an item, unless values are compressed.
 pub(super) fn size_bytes(message: &Message) -> usize {
     let MessageSize { items, bytes } = message.load();
     bytes + (items + 2) * ITEM_OVERHEAD_BYTES
@@ -101,7 +101,7 @@ pub(super) fn size_bytes(message: &Message) -> usize {
 
 /// What a forwarded command takes on the wire at most, in bytes.
 pub(super) fn proposal_bytes(command: &Bytes) -> usize {
-    command.len() + ITEM_OVERHEAD_BYTES
+    command_bytes(command) + ITEM_OVERHEAD_BYTES
 }
 
 /// For the wire. Payloads are shared, not copied.

@@ -14,6 +14,7 @@ use super::cluster::InitialCluster;
 use super::definition::{Definition, address, boolean, choice, duration, list, path, size, text, value};
 use crate::api::http::AllowedHost;
 use crate::raft;
+use crate::service::internal::compress_values;
 use crate::types::{FeatureLevel, Name};
 
 const ACCESS: &str = "Access";
@@ -253,6 +254,12 @@ settings! {
 
     /// Size of the cache for values of 512 bytes or more [default: an eighth of the memory limit, at most 1GiB]
     ValueMemory("value-memory") => size(|s, v| s.node.value_memory_bytes = Some(v)).under(STORAGE),
+
+    /// Compress values of 1KiB or more in the writes that this member takes (true or false)
+    ///
+    /// Clients see no difference, and limits and quotas count the bytes that were put. Values that are stored already stay as they are.
+    CompressValues("compress-values") =>
+        boolean(|s, v| compress_values(&mut s.node.rules, v)).default("true").under(STORAGE),
 
     /// Minimum amount of log to retain while disk space allows, so that `kuberaft archive` can catch up after
     /// an interruption

@@ -46,8 +46,8 @@ pub const TARGETS: [FuzzTarget; 11] = [
     FuzzTarget { name: "legacy", run: storage::fuzzing::legacy, samples: storage::fuzzing::legacy_samples },
 ];
 
-/// Those of access control.
-const ACCESS_TARGETS: &[FuzzTarget] = &[
+/// Those that [`TARGETS`] has no room for, because its length is part of its released type.
+const LATER_TARGETS: &[FuzzTarget] = &[
     FuzzTarget { name: "tokens", run: credentials::fuzzing::tokens, samples: credentials::fuzzing::samples },
     FuzzTarget { name: "declaration", run: declared::fuzzing::document, samples: declared::fuzzing::samples },
     FuzzTarget {
@@ -55,11 +55,16 @@ const ACCESS_TARGETS: &[FuzzTarget] = &[
         run: kv::access::fuzzing::submissions,
         samples: kv::access::fuzzing::samples,
     },
+    FuzzTarget {
+        name: "compressed",
+        run: kv::internal::fuzzing::compressed,
+        samples: kv::internal::fuzzing::samples,
+    },
 ];
 
 /// All fuzz targets.
 pub fn targets() -> impl Iterator<Item = &'static FuzzTarget> {
-    TARGETS.iter().chain(ACCESS_TARGETS)
+    TARGETS.iter().chain(LATER_TARGETS)
 }
 
 /// Runs a target on an input.
@@ -203,6 +208,11 @@ mod tests {
     #[test]
     fn changes_of_access_of_any_bytes_are_applied_or_refused() {
         check("submissions", 3000);
+    }
+
+    #[test]
+    fn compressed_values_of_any_bytes_are_expanded_or_refused() {
+        check("compressed", 3000);
     }
 
     #[test]

@@ -71,6 +71,8 @@ pub struct Setup {
     pub(super) failures: SystemFailures,
     /// The feature level, unless the seed chooses it.
     pub(super) level: Option<FeatureLevel>,
+    /// Values are compressed, if that level allows it.
+    pub(super) compresses: bool,
 }
 
 /// [`ClientWorkload::leases`] of a seed.
@@ -153,6 +155,7 @@ impl Setup {
             has_tenants: false,
             is_on_kubernetes: false,
             level: None,
+            compresses: false,
             failures: SystemFailures::default(),
         }
     }
@@ -227,6 +230,7 @@ impl Setup {
             restart_micros: Some(random.pick(&[100_000, 1_000_000, 5_000_000])),
             founds,
             has_tenants: has_tenants(seed),
+            compresses: true,
             failures: SystemFailures {
                 refuses_connections: Random::new(seed, 81).chance(500),
                 fails_reads: Random::new(seed, 82).chance(200),

@@ -85,6 +85,7 @@ impl Cluster {
             let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
             (state.checkpoint().applied, checkpointer.work_on(now, waiting, &mut *state))
         };
+        checkpointer.note_finished(done_at);
         let next_at = checkpointer.next_at();
         if let Ok(Some(position)) = written
             && position != before

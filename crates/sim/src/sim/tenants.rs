@@ -8,6 +8,7 @@ use super::agenda::SimEvent;
 use super::clients::{ClientCall, Token};
 use super::cluster::Cluster;
 use crate::kv::access::{AccessChange, Permission, Principal, ROOT, Rights};
+use crate::kv::internal::{COMPRESSION_LEVEL, compress_entry};
 use crate::kv::{Keys, Submission, Work};
 use crate::random::Random;
 use crate::replica::turn::Request;
@@ -16,6 +17,9 @@ use crate::replica::turn::Request;
 const USERS: [&str; 3] = ["a", "b", "c"];
 /// Mean time between two changes, in microseconds.
 const CHANGE_INTERVAL: u64 = 60_000;
+
+/// Values of this size are compressed: little, so that many are.
+const COMPRESSED_BYTES_MIN: usize = 64;
 
 /// Whether the clients of this seed are tenants.
 pub(super) fn has_tenants(seed: u64) -> bool {
@@ -92,8 +96,16 @@ impl Cluster {
         if self.setup.has_tenants && !self.is_calm { user(watcher) } else { Principal::Member }
     }
 
-    /// The entry for a client's write. Every other client wants to see the value that it replaces.
+    /// The entry for a client's write. Every third client stands for one whose member has compression turned off.
     pub(super) fn entry_for(&self, client: usize, call: &ClientCall) -> Option<Bytes> {
+        let entry = self.plain_entry_for(client, call)?;
+        let compresses =
+            self.setup.compresses && client % 3 != 2 && self.setup.feature_level() >= COMPRESSION_LEVEL;
+        Some(compresses.then(|| compress_entry(&entry, COMPRESSED_BYTES_MIN)).flatten().unwrap_or(entry))
+    }
+
+    /// Every other client wants to see the value that it replaces.
+    fn plain_entry_for(&self, client: usize, call: &ClientCall) -> Option<Bytes> {
         let (ClientCall::Write(command), true) = (call, self.setup.has_tenants) else {
             return call.command();
         };

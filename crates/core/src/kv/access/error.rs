@@ -111,6 +111,9 @@ pub enum AccessError {
     /// A change of following does not fit the phase.
     #[error("the phase of this cluster does not allow that")]
     WrongPhase,
+    /// A compressed value was damaged before it reached the log.
+    #[error("a value was damaged on its way into the log, and nothing was written: try again")]
+    Garbled,
 }
 
 impl AccessError {
@@ -151,5 +154,6 @@ impl AccessError {
         Self::ReadOnly,
         Self::Fenced,
         Self::WrongPhase,
+        Self::Garbled,
     ];
 }

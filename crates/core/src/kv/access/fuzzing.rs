@@ -15,7 +15,10 @@ use crate::types::{LeaseId, LogIndex, LogTime};
 pub fn submissions(data: &[u8]) {
     let data = Bytes::copy_from_slice(data);
     let Ok(submission) = Submission::decode(&data) else { return };
-    if submission.principal.is_some() {
+    // The target `compressed` has those, which have no single encoding.
+    if submission.principal.is_some()
+        && Command::feature_level(&data) != crate::kv::internal::COMPRESSION_LEVEL
+    {
         assert_eq!(submission.encode(), crate::wall_time::without_time(&data));
     }
     let is_routine = |change: &AccessChange| match change {

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 
+use super::compressed::{decode_entry, outline, outline_bytes};
 use super::follow::{EMPTY_ROWS_MARK, STATE_MARK};
 use super::{
     CommandError, Malformed, Undecodable, UnknownKind, VERSION, decode_command, length, outcome_bytes, take,
@@ -33,7 +34,6 @@ use crate::kv::access::{
 use crate::kv::digest::digest_outcome;
 use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
 use crate::types::{LogIndex, LogTime};
-use crate::wall_time::{proposed_bytes, without_time};
 
 pub(super) const SUBMISSION: u8 = 3;
 const CHANGE: u8 = 64;
@@ -73,7 +73,7 @@ impl Submission {
     /// # Errors
     /// Bytes that nothing encodes to.
     pub fn decode(data: &Bytes) -> Result<Self, CommandError> {
-        decode_submission(without_time(data)).map_err(|error| CommandError(error.text()))
+        Ok(decode_entry(data)?.0)
     }
 }
 
@@ -82,7 +82,7 @@ impl Submission {
 /// # Errors
 /// Bytes that no version writes.
 pub fn check_decodable(data: &Bytes) -> Result<(), CommandError> {
-    match decode_submission(data.clone()) {
+    match outline(data.clone()) {
         Ok(_) | Err(UnknownKind | Undecodable::UnknownVersion) => Ok(()),
         Err(Malformed(what)) => Err(CommandError(what)),
     }
@@ -111,7 +111,7 @@ fn change_of(data: &[u8]) -> Option<&[u8]> {
         let (length, rest) = rest.split_first_chunk()?;
         rest.get(u32::from_le_bytes(*length) as usize..)
     }
-    let after_principal = match &data[data.len() - proposed_bytes(data)..] {
+    let after_principal = match outline_bytes(data) {
         [SUBMISSION, 0 | 1, rest @ ..] => Some(rest),
         [SUBMISSION, 2, user @ ..] => match after_text(user) {
             Some([0, rest @ ..]) => Some(rest),
@@ -123,7 +123,7 @@ fn change_of(data: &[u8]) -> Option<&[u8]> {
     after_principal?.strip_prefix(&[0, 0, 0, 0, CHANGE])
 }
 
-fn decode_submission(mut rest: Bytes) -> Decoded<Submission> {
+pub(super) fn decode_submission(mut rest: Bytes) -> Decoded<Submission> {
     if rest.first() != Some(&SUBMISSION) {
         return decode_command(rest).map(Submission::from);
     }

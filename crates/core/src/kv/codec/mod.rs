@@ -27,10 +27,13 @@
 //!
 //! Version 4 is a leader's time of day, followed by a command of another version (`wall_time`). It needs level 5.
 //!
+//! Version 5 has compressed values, and is in `compressed.rs`. It needs level 9.
+//!
 //! # Records
 //! | part | bytes |
 //! | --- | --- |
 //! | row | 1 kind (1), 8 revision, 4 place within it, 8 `create_revision`, 8 version, 8 lease, 4 length of the key, 4 length of the value, key, value |
+//! | compressed row | 1 kind (10), a row up to its key, 4 length of the frame, frame. Only in snapshots and backups, from level 9 on |
 //! | compaction | 1 kind (3), 8 compact revision |
 //! | quota | 1 kind (5, or 9 for memory), 8 index, 8 bytes, 1 exceeded (1) or not (0) |
 //! | lease | 1 kind (4), 8 index, 8 lease, 8 seconds to live (0: it has ended), 8 remaining seconds |
@@ -46,6 +49,7 @@
 //! The value of a row that deletes has length 2^32 - 1, and what the row says of the key is 0.
 
 mod access;
+pub(super) mod compressed;
 mod follow;
 mod txn;
 
@@ -55,15 +59,19 @@ use smallvec::SmallVec;
 use self::Undecodable::{Malformed, UnknownKind, UnknownVersion};
 pub(crate) use self::access::is_access_change;
 pub use self::access::{AccessRecord, check_decodable};
+pub use self::compressed::{
+    EntryError, EntryFrames, command_bytes, compress_entry, decode_entry, decode_outline,
+};
 use self::txn::{decode_txn, encode_txn};
 use super::access::ACCESS_LEVEL;
 use super::check::DEPTH_MAX;
 use super::migrated::{MIGRATED, MigratedState};
 use super::record::{LeaseOwner, OwnerRecord};
 use super::times::TimeMark;
+use super::values::compression::{COMPRESSION_LEVEL, EXPANDED_BYTES_MAX};
 use super::{
     Action, Command, LeaseRecord, Op, OpResult, QuotaRecord, RangeResult, Remembered, Row, StateRecord,
-    TxnResult,
+    Submission, TxnResult, Work,
 };
 use crate::types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
 use crate::wall_time::{ClockReading, TIME_LEVEL, WallTime, time_of, without_time};
@@ -96,6 +104,7 @@ const TIME_MARK: u8 = 6;
 const OWNER: u8 = 7;
 const EVICTION: u8 = 8;
 const MEMORY_QUOTA: u8 = 9;
+const COMPRESSED_ROW: u8 = 10;
 /// What the record of a time takes.
 pub(super) const TIME_MARK_BYTES: usize = 1 + 3 * 8;
 /// What the record of a compaction takes.
@@ -171,6 +180,7 @@ impl Command {
     #[must_use]
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
+            _ if compressed::is_compressed(data) => COMPRESSION_LEVEL,
             _ if access::sets_memory_quota(data) => super::quota::MEMORY_QUOTA_LEVEL,
             _ if access::is_abridged(data) => super::follow::abridged::ABRIDGED_LEVEL,
             _ if access::is_about_following(data) => super::follow::FOLLOW_LEVEL,
@@ -187,6 +197,12 @@ impl Command {
     /// # Errors
     /// Bytes that no command encodes to.
     pub fn decode(data: &Bytes) -> Result<Self, CommandError> {
+        if compressed::is_compressed(data) {
+            return match decode_entry(data)?.0 {
+                Submission { principal: None, work: Work::Command(command), .. } => Ok(command),
+                _ => Err(CommandError(UnknownVersion.text())),
+            };
+        }
         decode_command(without_time(data)).map_err(|error| CommandError(error.text()))
     }
 }
@@ -374,6 +390,24 @@ impl StateRecord {
         }
     }
 
+    /// As [`StateRecord::encode`], but a row that carries a frame has that in place of its value.
+    pub fn encode_stored(&self, out: &mut Vec<u8>) {
+        let Self::Row(row) = self else { return self.encode(out) };
+        let Some(frame) = row.frame() else { return self.encode(out) };
+        out.put_u8(COMPRESSED_ROW);
+        row.encode_compressed(frame, out);
+    }
+
+    /// Returns what it takes on a disk, with a compressed value counted as its frame.
+    #[must_use]
+    pub fn stored_bytes(&self) -> usize {
+        self.size_bytes() - self.saved_bytes()
+    }
+
+    fn saved_bytes(&self) -> usize {
+        if let Self::Row(row) = self { row.saved_bytes() } else { 0 }
+    }
+
     /// Takes the first record off `bytes`. It does not share their memory.
     ///
     /// # Errors
@@ -400,6 +434,11 @@ impl StateRecord {
                 bytes.advance(row.encoded_bytes());
                 Ok(Self::Row(row))
             }
+            [COMPRESSED_ROW] => {
+                let (row, taken) = Row::decode_compressed(bytes).map_err(Malformed)?;
+                bytes.advance(taken);
+                Ok(Self::Row(row))
+            }
             [COMPACTION] => take_u64(bytes).map(|revision| Self::Compaction(Revision(revision))),
             [QUOTA] => decode_quota(bytes).map(Self::Quota),
             [MEMORY_QUOTA] => decode_quota(bytes).map(Self::MemoryQuota),
@@ -421,9 +460,14 @@ impl StateRecord {
     /// # Errors
     /// As [`StateRecord::decode`].
     pub fn decode_all(mut bytes: Bytes) -> Result<Vec<Self>, &'static str> {
-        let mut records = Vec::new();
+        let (mut records, mut saved_bytes) = (Vec::new(), 0);
         while !bytes.is_empty() {
-            records.push(Self::decode(&mut bytes)?);
+            let record = Self::decode(&mut bytes)?;
+            saved_bytes += record.saved_bytes();
+            if saved_bytes > EXPANDED_BYTES_MAX {
+                return Err("compressed values that expand to more than a chunk may hold");
+            }
+            records.push(record);
         }
         Ok(records)
     }

@@ -103,7 +103,16 @@ impl MirroredRevision {
         for change in &self.changes {
             let deleted: Vec<&[u8]> = match change {
                 MirroredChange::Put { key, value, lease, create_revision, version } => {
-                    rows.push(Row::put(places.next()?, key, value, *create_revision, *version, *lease));
+                    let frame = before.frames.of(value);
+                    let value = (&value[..], frame.as_deref());
+                    rows.push(Row::put_with_frame(
+                        places.next()?,
+                        key,
+                        value,
+                        *create_revision,
+                        *version,
+                        *lease,
+                    ));
                     continue;
                 }
                 MirroredChange::Delete(Keys::One(key)) => vec![key],

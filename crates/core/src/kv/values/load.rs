@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
+use super::compression::expand;
 use super::{StoredValue, ValueError, ValueFault, ValueHome, cache};
 use crate::kv::{CompareTarget, Keys, Op, Row, SortBy, StateRecord, Store, Txn, View};
 
@@ -21,7 +22,7 @@ pub enum Caching {
     Fill,
     /// They are loaded ahead of any request.
     Warm,
-    /// A backup or a copy reads everything once.
+    /// A backup or a copy reads everything once, and needs the frames of compressed values too.
     Bypass,
 }
 
@@ -45,8 +46,15 @@ impl Wanted {
 
     fn of(at: usize, stored: &Arc<StoredValue>) -> Option<Self> {
         let slot = stored.slot();
-        let bytes = slot.offset..slot.offset + u64::from(stored.length);
-        Some(Self { at, stored: Arc::clone(stored), home: slot.home.clone()?, bytes })
+        Some(Self { at, stored: Arc::clone(stored), home: slot.home.clone()?, bytes: slot.bytes() })
+    }
+
+    pub(super) fn stored_len(&self) -> usize {
+        usize::try_from(self.bytes.end - self.bytes.start).expect("it is at most the value's length")
+    }
+
+    pub(super) fn is_compressed(&self) -> bool {
+        self.stored_len() < self.stored.length as usize
     }
 }
 
@@ -58,8 +66,11 @@ fn ranges(of_file: &[Wanted]) -> Vec<Range<u64>> {
     runs(of_file).map(|run| run[0].bytes.start..run[run.len() - 1].bytes.end).collect()
 }
 
-/// Hands out the values that are intact, and returns the others.
-pub(super) fn read(mut wanted: Vec<Wanted>, mut take: impl FnMut(&Wanted, &[u8])) -> Vec<FailedRead> {
+/// Hands out the values that are intact, each with its frame if it has one, and returns the others.
+pub(super) fn read(
+    mut wanted: Vec<Wanted>,
+    mut take: impl FnMut(&Wanted, &[u8], Option<&[u8]>),
+) -> Vec<FailedRead> {
     // Files hold their values in the order of the revisions.
     wanted.sort_unstable_by_key(|each| (each.stored.main, each.bytes.start));
     let files: Vec<_> = wanted
@@ -81,7 +92,7 @@ pub(super) fn read(mut wanted: Vec<Wanted>, mut take: impl FnMut(&Wanted, &[u8])
 fn read_file(
     wanted: &[Wanted],
     ranges: &[Range<u64>],
-    take: &mut impl FnMut(&Wanted, &[u8]),
+    take: &mut impl FnMut(&Wanted, &[u8], Option<&[u8]>),
     failed: &mut Vec<FailedRead>,
 ) {
     let ValueHome { source, cache } = &*wanted[0].home;
@@ -93,12 +104,17 @@ fn read_file(
             return wanted.chunks(1).for_each(|one| read_file(one, &self::ranges(one), take, failed));
         }
     };
+    let mut expanded = Vec::new();
     for (run, bytes) in runs(wanted).zip(content) {
         for each in run {
             let start = usize::try_from(each.bytes.start - run[0].bytes.start).expect("the run is in memory");
-            let value = &bytes[start..][..each.stored.length as usize];
-            if crc32c::crc32c(value) == each.stored.crc {
-                take(each, value);
+            let stored = &bytes[start..][..each.stored_len()];
+            let frame = each.is_compressed().then_some(stored);
+            let is_whole =
+                frame.is_none_or(|frame| expand(frame, each.stored.length as usize, &mut expanded));
+            let value = if frame.is_some() { &expanded } else { stored };
+            if is_whole && crc32c::crc32c(value) == each.stored.crc {
+                take(each, value, frame);
             } else {
                 failed.push((
                     each.clone(),
@@ -127,14 +143,18 @@ pub fn load_rows(rows: &mut [Row], caching: Caching) -> Result<(), ValueError> {
     let mut wanted = Vec::new();
     for (at, row) in rows.iter_mut().enumerate() {
         let Some(stored) = row.stored() else { continue };
-        let cached = if caching == Caching::Fill { stored.hit() } else { stored.slot().whole.clone() };
+        let cached = match caching {
+            Caching::Fill => stored.hit(),
+            Caching::Warm => stored.slot().whole.clone(),
+            Caching::Bypass => stored.as_stored(),
+        };
         match cached {
             Some(whole) => *row = whole,
             None => wanted.extend(Wanted::of(at, stored)),
         }
     }
-    let failed = read(wanted, |Wanted { at, stored, home, .. }, value| {
-        let whole = rows[*at].completed(value);
+    let failed = read(wanted, |Wanted { at, stored, home, .. }, value, frame| {
+        let whole = rows[*at].completed(value, frame.filter(|_| caching == Caching::Bypass));
         home.cache.reads.fetch_add((caching == Caching::Fill).into(), Relaxed);
         let is_new = caching != Caching::Bypass && stored.slot().whole.replace(whole.clone()).is_none();
         if is_new {
@@ -188,7 +208,7 @@ pub fn scrub_rows(rows: &[Row]) -> Result<(), ValueError> {
     for of_file in wanted.chunk_by(|a, b| Arc::ptr_eq(&a.home, &b.home)) {
         of_file[0].home.source.evict();
     }
-    repair(rows, read(wanted, |_, _| ())).map(drop)
+    repair(rows, read(wanted, |_, _, _| ())).map(drop)
 }
 
 /// Scrubs all values of `view`. Returns whether each one could be read or repaired before it `is_cancelled`.

@@ -8,9 +8,12 @@
 //! whole row, pinned  ──▶  whole row, file and offset  ◀──▶  file and offset  ──▶  another file and offset
 //! ```
 //!
+//! A file may hold a value [compressed](compression). The cache holds it expanded, so a value is expanded once for all of its readers.
+//!
 //! Loading gives the very bytes that were stored, or an error. So no result depends on the cache, and this crate stays pure.
 
 mod cache;
+pub(super) mod compression;
 mod load;
 mod repair;
 #[cfg(test)]
@@ -32,6 +35,10 @@ use crate::types::Revision;
 
 /// Values of at least this size leave the memory. The memory quota counts by it, so changing it needs a feature level.
 pub const LARGE_VALUE_BYTES: usize = 512;
+
+/// The offset of a value whose place in its file is not known.
+pub const NOWHERE: u64 = 1 << 47;
+const OFFSET_BYTES: usize = 6;
 
 /// Why a value could not be loaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -118,12 +125,18 @@ pub struct ValueHome {
 }
 
 impl ValueHome {
-    /// Tells a stub that its value can be read at `offset`. From then on, it may be evicted. A whole row stays as it is.
-    pub fn place(self: &Arc<Self>, row: &Row, offset: u64) {
+    /// Tells a stub where its value can be read. From then on, it may be evicted. A whole row stays as it is.
+    pub fn place(self: &Arc<Self>, row: &Row, bytes: Range<u64>) {
         let Some(stored) = row.stored() else { return };
         let mut slot = stored.slot();
-        slot.offset = offset;
+        // A false index must not make a read take more memory than the value.
+        slot.length = u32::try_from(bytes.end - bytes.start).unwrap_or(u32::MAX).min(stored.length);
+        slot.offset.copy_from_slice(&bytes.start.min(NOWHERE).to_le_bytes()[..OFFSET_BYTES]);
         let was_pinned = slot.home.replace(Arc::clone(self)).is_none();
+        if was_pinned {
+            // The frame was only on its way to the file.
+            slot.whole = slot.whole.take().map(Row::without_frame);
+        }
         let bytes = slot.whole.as_ref().filter(|_| was_pinned).map(cache::charge);
         drop(slot);
         if let Some(bytes) = bytes {
@@ -146,10 +159,24 @@ pub(super) struct StoredValue {
 struct ValueSlot {
     whole: Option<Row>,
     home: Option<Arc<ValueHome>>,
-    offset: u64,
+    offset: [u8; OFFSET_BYTES],
+    /// In the file. The value is compressed exactly if this is below its own length.
+    length: u32,
     /// The cache's clock when it was last evicted from probation; 0 for never.
     evicted_at: u32,
     was_hit: bool,
+}
+
+// The allocator's next size would add 16 bytes to every large value.
+const _: () = assert!(size_of::<ValueSlot>() <= 32);
+
+impl ValueSlot {
+    fn bytes(&self) -> Range<u64> {
+        let mut offset = [0; 8];
+        offset[..OFFSET_BYTES].copy_from_slice(&self.offset);
+        let offset = u64::from_le_bytes(offset);
+        offset..offset + u64::from(self.length)
+    }
 }
 
 impl StoredValue {
@@ -170,6 +197,12 @@ impl StoredValue {
 
     fn slot(&self) -> MutexGuard<'_, ValueSlot> {
         self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the whole row if it is in memory, unless only the file has its frame.
+    fn as_stored(&self) -> Option<Row> {
+        let slot = self.slot();
+        slot.whole.clone().filter(|_| slot.home.is_none() || slot.length == self.length)
     }
 
     pub(super) fn hit(&self) -> Option<Row> {

@@ -2,6 +2,9 @@
 //!
 //! A stub has the digest of its row, so no peer needs to be trusted, or to be current. The copy goes back to the value's own place in
 //! its file: that needs no space, and a write that is cut short leaves nothing worse than there was.
+//!
+//! Peers send the value itself, so it does not matter how they store it. If its new frame has another length than the damaged one,
+//! as it may after an upgrade of the library, the whole file is written anew.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -12,6 +15,7 @@ use bytes::Bytes;
 use super::load::{BATCH_BYTES, FailedRead, Wanted, read};
 use super::{PeerSearch, ValueError, ValueFault};
 use crate::health::RepairKind;
+use crate::kv::row::stored_value;
 use crate::kv::rules::StoreRules;
 use crate::kv::{Row, View};
 use crate::types::{Instant, NodeId, RowRevision};
@@ -210,7 +214,7 @@ impl Repairs {
         });
         let mut disk_error = None;
         for batch in stubs.chunks(RETRY_BATCH) {
-            let failed = read(Wanted::all(batch), |intact, _| {
+            let failed = read(Wanted::all(batch), |intact, _, _| {
                 drop(self.state().suspects.remove(&batch[intact.at].revision()));
             });
             for (wanted, error) in failed.iter().filter(|(_, error)| error.fault == ValueFault::Disk) {
@@ -240,6 +244,9 @@ impl Repairs {
         let mut searches: Vec<ValueSearch> = failed.into_iter().map(search).collect();
         if self.is_enabled() {
             self.search(&mut searches);
+        }
+        for search in searches.iter_mut().filter(|search| search.wanted.is_compressed()) {
+            search.found = search.found.take().map(Row::recompressed);
         }
         for of_file in searches.chunk_by_mut(|a, b| Arc::ptr_eq(&a.wanted.home, &b.wanted.home)) {
             self.settle(of_file);
@@ -281,9 +288,13 @@ impl Repairs {
     fn settle(&self, searches: &mut [ValueSearch]) {
         let source = Arc::clone(&searches[0].wanted.home.source);
         let changed = searches.iter().filter(|search| search.error.fault == ValueFault::Changed);
-        let patches: Vec<(u64, &[u8])> = changed
-            .filter_map(|search| Some((search.wanted.bytes.start, search.found.as_ref()?.value())))
-            .collect();
+        let mut patches = Vec::new();
+        for (wanted, found) in changed.filter_map(|search| Some((&search.wanted, search.found.as_ref()?))) {
+            match stored_value(found) {
+                stored if stored.len() == wanted.stored_len() => patches.push((wanted.bytes.start, stored)),
+                _ => source.give_up("a repaired value does not fit its place"),
+            }
+        }
         if !patches.is_empty() && source.restore(&patches) {
             self.count(RepairKind::Value, patches.len());
         }
@@ -367,7 +378,7 @@ pub fn copy_for_peer(state: &View, name: &ValueName) -> PeerCopy {
     }
     let mut copy = PeerCopy::Unknown;
     let wanted = Wanted::all(std::slice::from_ref(row));
-    for (wanted, error) in read(wanted, |_, value| copy = PeerCopy::Value(Bytes::copy_from_slice(value))) {
+    for (wanted, error) in read(wanted, |_, value, _| copy = PeerCopy::Value(Bytes::copy_from_slice(value))) {
         if matches!(error.fault, ValueFault::Changed | ValueFault::Missing) {
             let repairs = &wanted.home.cache.repairs;
             let is_known = repairs.state().suspects.contains_key(&name.revision);

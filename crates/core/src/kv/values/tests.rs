@@ -12,7 +12,7 @@ use crate::kv::{
 use crate::types::{LogIndex, LogTime, NodeId};
 
 #[derive(Default)]
-struct MemoryFile(Mutex<Vec<u8>>);
+struct MemoryFile(Mutex<Vec<u8>>, std::sync::OnceLock<String>);
 
 impl ValueSource for MemoryFile {
     fn read(&self, ranges: &[Range<u64>], _: &mut dyn FnMut(u64)) -> Result<Vec<Vec<u8>>, ValueError> {
@@ -32,6 +32,10 @@ impl ValueSource for MemoryFile {
             self.0.lock().unwrap()[usize::try_from(*offset).unwrap()..][..value.len()].copy_from_slice(value);
         }
         true
+    }
+
+    fn give_up(&self, why: &str) {
+        self.1.get_or_init(|| why.to_owned());
     }
 }
 
@@ -70,7 +74,7 @@ fn filled(bytes_min: usize) -> (Store, Arc<MemoryFile>, Arc<ValueHome>) {
     for number in 0..1000 {
         run(&mut store, Txn::put(key(number), value(number), Condition::Always)).unwrap();
         file.0.lock().unwrap().extend(value(number));
-        home.place(store.get(&key(number)).unwrap(), 900 * number as u64);
+        home.place(store.get(&key(number)).unwrap(), 900 * number as u64..900 * (number as u64 + 1));
     }
     (store, file, home)
 }
@@ -184,4 +188,51 @@ fn the_memory_quota_counts_stubs_and_small_rows() {
     )
     .unwrap();
     small(&mut restored, 0).unwrap();
+}
+
+/// A store without a cache whose one value is `stored` in its file, and a peer that has the value uncompressed.
+fn stored_as(stored: &[u8]) -> (Row, Arc<MemoryFile>, Arc<dyn ValuePeers>) {
+    let mut store = Store::default().with_stubs(512);
+    run(&mut store, Txn::put(key(0), value(0), Condition::Always)).unwrap();
+    let (row, file) = (store.get(&key(0)).unwrap().clone(), Arc::new(MemoryFile::default()));
+    let home = Arc::new(ValueHome { source: file.clone(), cache: ValueCache::new(0, 512) });
+    file.0.lock().unwrap().extend(stored);
+    home.place(&row, 0..stored.len() as u64);
+    let peers: Arc<dyn ValuePeers> = Arc::new(TwoPeers(filled(512).0.view()));
+    home.cache.repairs.enable(crate::plant::Planted::NONE);
+    home.cache.repairs.fetch_from(&peers);
+    (row, file, peers)
+}
+
+#[test]
+fn any_flipped_bit_of_a_frame_is_repaired_or_harmless() {
+    let frame = compression::compress(&value(0)).unwrap();
+    let (row, file, _peers) = stored_as(&frame);
+    let mut repaired = 0;
+    for bit in 0..8 * frame.len() {
+        file.0.lock().unwrap().clone_from(&frame);
+        file.0.lock().unwrap()[bit / 8] ^= 1 << (bit % 8);
+        assert_eq!(row.whole().unwrap().value(), value(0), "bit {bit}");
+        repaired += usize::from(*file.0.lock().unwrap() == frame);
+    }
+    assert!(repaired > 7 * frame.len() && file.1.get().is_none(), "{repaired}");
+}
+
+#[test]
+fn a_file_is_written_anew_if_the_library_now_makes_another_frame() {
+    let mut frame = compression::compress(&value(0)).unwrap();
+    // As if an earlier version had made a longer one, which is damaged now.
+    frame.push(0);
+    let (row, file, _peers) = stored_as(&frame);
+    assert_eq!(row.whole().unwrap().value(), value(0));
+    assert_eq!(
+        (file.1.get().unwrap().as_str(), &*file.0.lock().unwrap()),
+        ("a repaired value does not fit its place", &frame)
+    );
+}
+
+#[test]
+fn a_frame_of_a_longer_value_is_damage() {
+    let (row, _, _) = stored_as(&compression::compress(&vec![b'0'; 10 << 20]).unwrap());
+    assert_eq!(row.whole().unwrap_err().fault, ValueFault::Changed);
 }

@@ -134,7 +134,7 @@ fn access(refusal: AccessError, detail: &str) -> Status {
         }
         AccessError::PermissionDenied => (Code::PermissionDenied, "permission denied"),
         AccessError::NotEnabled => (FailedPrecondition, "authentication is not enabled"),
-        AccessError::NotEnabledYet => (Code::Unavailable, detail),
+        AccessError::NotEnabledYet | AccessError::Garbled => (Code::Unavailable, detail),
         AccessError::NoRootUser => (FailedPrecondition, "root user does not exist"),
         AccessError::NoRootRole => (FailedPrecondition, "root user does not have root role"),
         AccessError::RootProtected | AccessError::InvalidRange => {

@@ -9,7 +9,8 @@ use super::query::Parameters;
 use super::{Call, HttpResult};
 use crate::client::wire::Text;
 use crate::driver::{Entry, Payload};
-use crate::kv::{Action, Op, Submission, Txn, Work};
+use crate::kv::internal::decode_outline;
+use crate::kv::{Action, Op, Txn, Work};
 use crate::types::{LogIndex, Term};
 
 /// Entries in an answer if the client does not say how many.
@@ -83,7 +84,7 @@ type About = (Option<&'static str>, Option<Vec<u8>>, Option<usize>);
 
 /// What a command does, to which key first, and how many operations it has if it has several.
 fn about(command: &Bytes) -> About {
-    let command = match Submission::decode(command).map(|submission| submission.work) {
+    let command = match decode_outline(command).map(|submission| submission.work) {
         Ok(Work::Command(command)) => command,
         Ok(Work::Access(crate::kv::access::AccessChange::Follow(_))) => return (Some("follow"), None, None),
         Ok(Work::Access(_)) => return (Some("access"), None, None),

@@ -17,7 +17,8 @@ use crate::kv::access::{AccessChange, AccessError, Principal};
 use crate::kv::follow::{FollowChange, FollowState, FollowStep};
 use crate::kv::internal::{ABRIDGED_LEVEL, AbridgedRevision, SubmitError};
 use crate::kv::{Submission, View, Work};
-use crate::service::RequestError;
+use crate::service::keys::compression::{compressed, may_compress};
+use crate::service::{RequestError, RuleSettings};
 use crate::source::{SourceClient, SourceConnection, SourceKind};
 use crate::types::{ClusterId, Revision};
 
@@ -27,6 +28,7 @@ pub(in crate::service) struct Follower {
     pub(super) replica: Handle,
     pub(super) source: Arc<SourceClient>,
     is_interval_set: bool,
+    rules: RuleSettings,
     /// The ID of somebody else's fence at the source.
     pub(super) source_fence: Mutex<Option<u64>>,
     /// The origin of [`FollowHost::now`].
@@ -46,11 +48,17 @@ pub(super) struct FollowProgress {
 }
 
 impl Follower {
-    pub(super) fn new(replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) -> Self {
+    pub(super) fn new(
+        replica: Handle,
+        source: Arc<SourceClient>,
+        is_interval_set: bool,
+        rules: RuleSettings,
+    ) -> Self {
         Self {
             replica,
             source,
             is_interval_set,
+            rules,
             source_fence: Mutex::default(),
             started: Instant::now(),
             progress: Mutex::default(),
@@ -80,9 +88,12 @@ impl Follower {
     }
 
     async fn submit(&self, change: AccessChange) -> Result<(), FollowError> {
-        let entry =
+        let mut entry =
             Submission { principal: Some(Principal::Member), shown: Vec::new(), work: Work::Access(change) }
                 .encode();
+        if may_compress(&self.rules, &self.replica, &entry) {
+            entry = compressed(entry).await;
+        }
         match self.replica.submit(WriteSource::System, entry, TIMEOUT).await.map_err(delayed)? {
             Err(SubmitError::Denied { refusal: AccessError::WrongPhase, .. }) => Err(FollowError::Superseded),
             Err(error) => Err(FollowError::Blocked(error.to_string())),

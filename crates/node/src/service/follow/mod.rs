@@ -28,7 +28,7 @@ impl FollowOps<'_> {
     ///
     /// Unless `is_interval_set`, the time between two comparisons of hashes grows with the store.
     pub fn set_source(self, replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) {
-        self.0.follower.get_or_init(|| Follower::new(replica, source, is_interval_set));
+        self.0.follower.get_or_init(|| Follower::new(replica, source, is_interval_set, self.0.rules));
     }
 }
 

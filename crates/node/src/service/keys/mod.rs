@@ -1,6 +1,7 @@
 //! Reading and writing keys.
 
 pub(super) mod changes;
+pub(super) mod compression;
 pub(super) mod folders;
 pub(super) mod history;
 mod holdings;
@@ -24,7 +25,7 @@ use super::{ErrorCode, KeyOps, RequestError, RequestFailure};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Refusal, RefusalReason, StoreGuard, WriteOutcome};
 use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
-use crate::kv::internal::SubmitError;
+use crate::kv::internal::{COMPRESSION_LEVEL, SubmitError};
 use crate::kv::{
     Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
     TxnLimits, TxnResult, View, Work,
@@ -32,6 +33,7 @@ use crate::kv::{
 use crate::ledger::{Holder, Resource, Share};
 use crate::traffic::{RequestStage, scanned_rows};
 use crate::types::{Consistency, Revision};
+use compression::{compressed, may_compress};
 use history::check_retained;
 
 /// Operations that a transaction may have, as in etcd.
@@ -102,7 +104,7 @@ impl<'a> KeyOps<'a> {
                 self.0.audit().note(permit, level, Subject::Submission(&submission), Err(error));
             })?;
         }
-        let (line, encoded) =
+        let (line, mut encoded) =
             (self.0.audit().begin(permit, level, Subject::Submission(&submission)), submission.encode());
         // What it was made of takes as much memory, and is dropped here unless it is forwarded.
         let forwarding = (self.0.following().follower())
@@ -112,7 +114,12 @@ impl<'a> KeyOps<'a> {
                 permit.trace.enter(RequestStage::Source);
                 forwarding.await
             }
-            None => self.propose(permit, encoded.clone(), deadline).await,
+            None => {
+                if self.0.handle().is_ok_and(|replica| may_compress(&self.0.rules, replica, &encoded)) {
+                    encoded = Box::pin(compressed(encoded)).await;
+                }
+                self.propose(permit, encoded.clone(), deadline).await
+            }
         };
         match written {
             Err(refusal) if refusal.is_denial() => Err(self.end_denied(permit, line, &encoded, refusal)),
@@ -296,7 +303,9 @@ impl<'a> KeyOps<'a> {
                     reason: RefusalReason::ClusterVersion,
                     outcome: WriteOutcome::NotApplied,
                     ..
-                }) if needed == ACCESS_LEVEL && replica.feature_level() >= needed => {
+                }) if matches!(needed, ACCESS_LEVEL | COMPRESSION_LEVEL)
+                    && replica.feature_level() >= needed =>
+                {
                     Box::pin(sleep(Backoff::LEADER.first())).await;
                 }
                 Err(Refusal {

@@ -358,3 +358,21 @@ fn idle_ticks_do_not_pile_up_while_the_log_hangs() {
     checkpointer.work_on(Instant(0), iter::once(write).chain(ticks), &mut RecordingStore::default()).unwrap();
     assert_eq!(checkpointer.unsettled.len(), 2);
 }
+
+#[test]
+fn a_piece_that_took_long_is_followed_by_a_longer_pause() {
+    let pause_after_ms = |took_ms: u64| {
+        let mut state = RecordingStore { records_max: 1, more_pieces: 10, ..RecordingStore::default() };
+        let mut writes = Writes::default();
+        let mut checkpointer = writes.checkpointer(10 * SECOND);
+        let mut now = Instant(0);
+        while state.pieces.is_empty() {
+            now = now.max(checkpointer.next_at());
+            checkpointer.work_on(now, writes.by_ref().take(1), &mut state).unwrap();
+        }
+        let done = now.after(Duration::from_millis(took_ms));
+        checkpointer.note_finished(done);
+        checkpointer.next_at().since(done).as_millis()
+    };
+    assert_eq!([1, 40, 2000].map(pause_after_ms), [49, 120, 500]);
+}

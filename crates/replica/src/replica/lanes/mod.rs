@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use self::demand::Demands;
 use self::window::{AppliedBatch, Slack, Window};
+use crate::kv::internal::command_bytes;
 use crate::raft::Proposal;
 use crate::types::{Instant, ProposalId, SMALL_REQUEST_BYTES};
 
@@ -198,8 +199,9 @@ impl Lanes {
                 return Arrival::Admitted(proposal, ticket);
             }
         };
-        let number = if proposal.command.len() > self.limits.small_bytes_max { BULK } else { SMALL };
-        let cost = proposal.command.len() + self.limits.overhead_bytes;
+        let bytes = command_bytes(&proposal.command);
+        let number = if bytes > self.limits.small_bytes_max { BULK } else { SMALL };
+        let cost = bytes + self.limits.overhead_bytes;
         let lane = &mut self.by_size[number];
         let queue = lane.sources.entry(source).or_default();
         let (in_flight, waits) = (queue.in_flight, !queue.waiting.is_empty());

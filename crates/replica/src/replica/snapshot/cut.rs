@@ -9,7 +9,7 @@ use super::{CHUNK_BYTES, Chunk, Header};
 use crate::kv::View;
 #[cfg(any(test, feature = "fuzzing"))]
 use crate::kv::internal::StateMachine;
-use crate::kv::internal::{StateRecord, StateView, stored_bytes};
+use crate::kv::internal::{StateRecord, StateView, snapshot_bytes_max};
 use crate::raft::Snapshot;
 use crate::types::{NodeId, Session, Term};
 
@@ -39,7 +39,7 @@ impl Cut {
             revision: self.view.revision(),
             keys: self.view.len() as u64,
             hash: self.view.hash(),
-            bytes_max: stored_bytes(&self.view),
+            bytes_max: snapshot_bytes_max(&self.view),
         }
     }
 
@@ -79,6 +79,8 @@ fn pack(
     let mut number = 0;
     let mut total = 0;
     let mut content = Vec::with_capacity(bytes_max);
+    // Chunks end by the size of their expanded records. That bounds a receiver's memory, and does not depend on how a value is stored.
+    let mut expanded_bytes = 0;
     let mut close = |records: &[u8], total: Option<u64>| {
         number += 1;
         if number <= first {
@@ -92,15 +94,16 @@ fn pack(
         let Ok(record) = record.inspect_err(|error| tracing::warn!("aborted a snapshot: {error}")) else {
             return;
         };
-        let end = content.len();
-        record.encode(&mut content);
-        total += 1;
-        if end > 0 && content.len() > bytes_max {
-            if close(&content[..end], None).is_break() {
+        if expanded_bytes > 0 && expanded_bytes + record.size_bytes() > bytes_max {
+            if close(&content, None).is_break() {
                 return;
             }
-            content.drain(..end);
+            content.clear();
+            expanded_bytes = 0;
         }
+        record.encode_stored(&mut content);
+        expanded_bytes += record.size_bytes();
+        total += 1;
     }
     let _ = close(&content, Some(total));
 }

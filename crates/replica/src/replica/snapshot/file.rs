@@ -24,7 +24,7 @@ use super::{
 };
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::Nowhere;
-use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, StateView};
 use crate::kv::{MigratedState, View};
 use crate::raft::{Configuration, Snapshot};
 use crate::storage::legacy::{BACKUP_FORMAT, LegacyBackup};
@@ -34,7 +34,9 @@ use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, 
 /// What a snapshot file begins with.
 const MAGIC: &[u8] = b"kuberaft snapshot\n";
 /// The format that this version writes. It also reads [`BACKUP_FORMAT`], whose framing is the same.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
+/// The same without compressed rows. It is written for as long as the cluster can go back to a release that reads no other.
+const UNCOMPRESSED_FORMAT: u32 = 3;
 /// Largest description, in bytes: a configuration of very many members that were removed.
 const ABOUT_BYTES_MAX: usize = 16 << 20;
 /// Terms, indexes, times and revisions lie below this, as on the wire, so that counting on from them cannot overflow.
@@ -96,7 +98,9 @@ pub enum FileError {
     #[error("is not a kuberaft or etcd snapshot")]
     NotASnapshot,
     /// Another version wrote it.
-    #[error("has format {0}, but this version reads formats {BACKUP_FORMAT} and {FORMAT}")]
+    #[error(
+        "has format {0}, but this version reads formats {BACKUP_FORMAT}, {UNCOMPRESSED_FORMAT} and {FORMAT}"
+    )]
     Format(u32),
     /// It ends too early.
     #[error("is damaged: it is truncated at byte {0}")]
@@ -195,7 +199,8 @@ impl Save {
     pub fn write(self, mut take: impl FnMut(Bytes) -> ControlFlow<()>) -> bool {
         let about = serde_json::to_vec(&self.about).expect("a description has only string keys");
         let mut head = MAGIC.to_vec();
-        head.put_u32_le(FORMAT);
+        let may_compress = self.about.configuration.feature_level >= COMPRESSION_LEVEL;
+        head.put_u32_le(if may_compress { FORMAT } else { UNCOMPRESSED_FORMAT });
         head.put_u32_le(length(&about));
         head.extend_from_slice(&about);
         let mut crc = crc32c_append(0, &head);
@@ -284,7 +289,7 @@ impl<R: Read> SnapshotReader<R> {
         }
         let format = from.u32()?;
         let is_legacy = format == BACKUP_FORMAT;
-        if format != FORMAT && !is_legacy {
+        if !matches!(format, FORMAT | UNCOMPRESSED_FORMAT | BACKUP_FORMAT) {
             return Err(FileError::Format(format));
         }
         let length = from.length(ABOUT_BYTES_MAX, "a description")?;

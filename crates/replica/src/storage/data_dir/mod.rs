@@ -80,14 +80,17 @@ pub mod internal {
     pub use super::set_aside::open_removed;
 }
 
-/// The layout of the directory that this version reads and writes.
+/// The newest layout of the directory.
+const NEWEST_FORMAT: u32 = 9;
+/// That of a new directory, whose cluster may still go back to a release that reads no later one.
 const FORMAT: u32 = 8;
 /// The formats that differ only in where large values are. A directory keeps its own until [`raise_value_layout`].
-const VALUE_LAYOUTS: [(u32, ValueLayout); 4] = [
+const VALUE_LAYOUTS: [(u32, ValueLayout); 5] = [
     (5, ValueLayout::Inline),
     (6, ValueLayout::Single),
     (7, ValueLayout::Files),
     (FORMAT, ValueLayout::Digests),
+    (NEWEST_FORMAT, ValueLayout::Compressed),
 ];
 const IDENTITY: &str = "identity";
 const INTENT: &str = "bootstrap_intent";
@@ -474,7 +477,7 @@ pub(super) fn read_identity(database: &Database, data: &Path) -> Result<Identity
         return Err(StorageError::damaged(&data.join("sled"), "the node's identity is missing"));
     };
     if layout_of(format).is_none() && format != legacy::DIRECTORY_FORMAT {
-        return Err(StorageError::Format { path: data.to_owned(), found: format, supported: FORMAT });
+        return Err(StorageError::Format { path: data.to_owned(), found: format, supported: NEWEST_FORMAT });
     }
     Ok(database.get(IDENTITY)?.expect("read a moment ago"))
 }

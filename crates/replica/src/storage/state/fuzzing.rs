@@ -53,8 +53,10 @@ fn records(data: &[u8]) {
         let from = whole.len() - rest.len();
         let Ok(record) = StateRecord::decode(&mut rest) else { return };
         let mut again = Vec::new();
-        record.encode(&mut again);
+        record.encode_stored(&mut again);
         assert_eq!(again, whole[from..whole.len() - rest.len()], "{record:?}");
+        again.clear();
+        record.encode(&mut again);
         assert_eq!(again.len(), record.size_bytes());
     }
 }

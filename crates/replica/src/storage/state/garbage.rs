@@ -8,7 +8,7 @@ use super::LiveState;
 use super::value_files::CollectionGoal;
 use super::values::RowStub;
 use crate::kv::Row;
-use crate::kv::internal::StateRecord;
+use crate::kv::internal::{StateRecord, stored_len};
 use crate::types::RowRevision;
 
 /// Bytes in value files, and bytes of records in sled's blocks.
@@ -118,10 +118,11 @@ impl Survey {
     #[must_use]
     pub fn bytes(&self, large: &[&Row]) -> StateBytes {
         let values: usize = large.iter().map(|row| row.value_len()).sum();
+        let stored: usize = large.iter().map(|row| stored_len(row)).sum();
         let rows = self.rows.iter().map(|row| StateRecord::Row(row.clone()).size_bytes());
         let records: usize = rows.chain(self.others.iter().map(|(_, record)| record.size_bytes())).sum();
         StateBytes {
-            values: values as u64,
+            values: stored as u64,
             blocks: (records - values + large.len() * (RowStub::HEAD_BYTES + size_of::<u64>())) as u64,
         }
     }

@@ -19,7 +19,7 @@ use super::large_values::{LargeValues, ValueLayout};
 use super::value_files::{Located, ValueFiles};
 use super::values::{BlockItem, RowStub, VALUES, large_row};
 use super::{Contents, Recorded};
-use crate::kv::internal::StateRecord;
+use crate::kv::internal::{StateRecord, stored_len};
 use crate::storage::StorageError;
 use crate::storage::data_dir::sync;
 use crate::storage::descriptors::wait_for;
@@ -30,6 +30,11 @@ const BLOCKS: &str = "blocks";
 /// The item of a generation's own `meta` that holds its newest checkpoint, if one came after the one that it was made
 /// current with.
 const CHECKPOINT: &str = "checkpoint";
+
+/// Keys are made this many blocks ahead, with empty values. sled writes both halves of a leaf again when it splits it at 17 keys, so
+/// each block would reach the disk three times. This way the leaf has split before it gets its blocks. Like any block above the
+/// checkpoint, these keys are removed at the next start, also by earlier releases.
+const BLOCKS_AHEAD: u64 = 20;
 
 /// At a start, at most this many threads read values and make rows of them.
 const LOADERS_MAX: usize = 8;
@@ -47,6 +52,8 @@ pub(super) struct Generation {
     pub(super) database: Database,
     blocks: sled::Tree,
     block: Block,
+    /// The first block whose key is not made yet.
+    keyed_until: u64,
     pub(super) values: LargeValues,
     /// Of what was written, including what is not committed.
     pub(super) written: Contents,
@@ -96,7 +103,7 @@ impl Generation {
         };
         // Only a stub with a digest can do without its file, and only if there is a member to ask.
         let has_peers = newest.configuration.members().len() > 1;
-        let tolerates = repairs && has_peers && layout == ValueLayout::Digests && single_bytes == 0;
+        let tolerates = repairs && has_peers && layout >= ValueLayout::Digests && single_bytes == 0;
         let files = ValueFiles::open_tolerant(OsFiles, value_directory, files, tolerates)?;
         let values = LargeValues::open(&path, layout, single_bytes, files)?;
         let mut generation = Self::new(number, path, database, values)?;
@@ -114,7 +121,7 @@ impl Generation {
     ) -> Result<Self, StorageError> {
         let blocks = database.tree(BLOCKS)?;
         let (block, written, last) = (Block::default(), Contents::default(), Last::default());
-        Ok(Self { number, path, database, blocks, block, values, written, last })
+        Ok(Self { number, path, database, blocks, block, keyed_until: 0, values, written, last })
     }
 
     /// Reads and verifies all blocks in `database`, without their large values.
@@ -153,7 +160,11 @@ impl Generation {
     /// What `record` adds to the blocks, and to the large values.
     pub(super) fn sizes(&self, record: &StateRecord) -> (usize, usize) {
         match large_row(record).filter(|_| self.values.layout != ValueLayout::Inline) {
-            Some(row) => (RowStub::size_for(record, row.value_len()), row.value_len()),
+            Some(row) => {
+                let in_file =
+                    if self.values.layout >= ValueLayout::Files { stored_len(row) } else { row.value_len() };
+                (RowStub::size_for(record, row.value_len()), in_file)
+            }
             None => (record.size_bytes(), 0),
         }
     }
@@ -199,7 +210,16 @@ impl Generation {
     }
 
     fn write_block(&mut self) -> Result<(), StorageError> {
-        for piece in self.block.take_pieces(&mut self.written) {
+        let pieces = self.block.take_pieces(&mut self.written);
+        if pieces.is_empty() {
+            return Ok(());
+        }
+        let next = self.written.blocks;
+        for block in self.keyed_until.max(next)..next + BLOCKS_AHEAD {
+            guarded(&self.path, || self.blocks.insert(first_key(block), &[]))?;
+        }
+        self.keyed_until = next + BLOCKS_AHEAD;
+        for piece in pieces {
             guarded(&self.path, || {
                 self.blocks.insert(piece.key, piece.value)?;
                 trim_cache(&self.blocks, &piece.key)
@@ -261,7 +281,10 @@ impl Generation {
     ) -> Result<BlockReader, StorageError> {
         let mut reader = BlockReader::from_block(from, decode);
         let mut pieces = self.blocks.range(first_key(from)..);
-        while let Some((key, value)) = guarded(&self.path, || pieces.next().transpose())? {
+        // An empty one was made ahead. If it should be a block, the contents are not those of the checkpoint.
+        while let Some((key, value)) = guarded(&self.path, || pieces.next().transpose())?
+            && !value.is_empty()
+        {
             reader.piece(&key, &value, take).map_err(|what| self.damaged(what))?;
             guarded(&self.path, || trim_cache(&self.blocks, &key))?;
             if reader.is_at_end() && reader.contents.effort() >= effort_max {

@@ -33,6 +33,8 @@ pub(in crate::storage) enum ValueLayout {
     Files,
     /// The same, and stubs have the digests of their rows: format 8.
     Digests,
+    /// The same, and a value in a file may be compressed: format 9.
+    Compressed,
 }
 
 /// What a checkpoint of format 7 records of its large values.
@@ -72,7 +74,9 @@ impl LargeValues {
     /// Takes the disk space of the next `count` values, which have `bytes` in all. Returns whether there is so much.
     pub(super) fn make_room(&mut self, count: u64, bytes: u64) -> Result<bool, StorageError> {
         match self.layout {
-            ValueLayout::Files | ValueLayout::Digests => self.files.make_room(count, bytes),
+            ValueLayout::Files | ValueLayout::Digests | ValueLayout::Compressed => {
+                self.files.make_room(count, bytes)
+            }
             ValueLayout::Inline | ValueLayout::Single => self.single.make_room(bytes),
         }
     }
@@ -82,7 +86,9 @@ impl LargeValues {
         match self.layout {
             ValueLayout::Inline => Ok(None),
             ValueLayout::Single => self.single.push(row).inspect(|stub| self.note(stub)).map(Some),
-            ValueLayout::Files | ValueLayout::Digests => self.files.push(row).map(Some),
+            ValueLayout::Files | ValueLayout::Digests | ValueLayout::Compressed => {
+                self.files.push(row).map(Some)
+            }
         }
     }
 

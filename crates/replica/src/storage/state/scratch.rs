@@ -13,6 +13,7 @@ use super::value_files::homes::read_ranges;
 use crate::kv::Store;
 use crate::kv::internal::{
     LARGE_VALUE_BYTES, StateMachine, StateRecord, ValueCache, ValueError, ValueFault, ValueHome, ValueSource,
+    stored_value,
 };
 use crate::types::Revision;
 
@@ -100,9 +101,11 @@ impl Scratch {
                 ))
             }
         };
-        source.file.write_all_at(whole.value(), self.end)?;
-        home.place(row, self.end);
-        self.end += whole.value_len() as u64;
+        let stored = stored_value(&whole);
+        source.file.write_all_at(stored, self.end)?;
+        let start = self.end;
+        self.end += stored.len() as u64;
+        home.place(row, start..self.end);
         Ok(())
     }
 }

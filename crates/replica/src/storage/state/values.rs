@@ -1,6 +1,6 @@
 //! Stubs, and the single value file of format 6.
 //!
-//! sled writes each byte up to 2.3 times, and reads its whole log at a start. So it keeps only a [`RowStub`] of a large row: key,
+//! sled only frees space by a rewrite, and reads its whole log at a start. So it keeps only a [`RowStub`] of a large row: key,
 //! metadata, and the length and checksum of the value. Values are in [`value_files`](super::value_files).
 //!
 //! Format 6 has one [`SingleValueFile`] for each generation instead, with the values one after the other, without any framing. It is
@@ -17,7 +17,7 @@ use crc32c::crc32c;
 
 use super::database::reserve;
 use crate::kv::Row;
-use crate::kv::internal::StateRecord;
+use crate::kv::internal::{StateRecord, with_stored_value};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 
@@ -92,13 +92,13 @@ impl RowStub {
         row
     }
 
-    /// Returns the row with `value`, which was read from the file `path`, if the checksum agrees.
-    pub(super) fn whole(&self, value: &[u8], path: &Path) -> Result<StateRecord, StorageError> {
-        if crc32c(value) != self.crc {
+    /// Returns the row whose value is `stored` in the file `path`, if the checksum agrees.
+    pub(super) fn whole(&self, stored: &[u8], path: &Path) -> Result<StateRecord, StorageError> {
+        let row = with_stored_value(self.row(), stored, self.length as usize);
+        row.filter(|row| crc32c(row.value()) == self.crc).map(StateRecord::Row).ok_or_else(|| {
             let what = format!("a bad checksum in the value of revision {}", self.row().revision());
-            return Err(StorageError::damaged(path, what));
-        }
-        Ok(StateRecord::Row(with_value(self.row(), value)))
+            StorageError::damaged(path, what)
+        })
     }
 
     /// Returns the row as a stub in memory, if its digest is known.

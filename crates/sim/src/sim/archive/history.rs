@@ -5,7 +5,7 @@
 
 use super::faults::{ArchiveFault, ArchiveSetup};
 use super::world::{true_time, wall_at};
-use crate::kv::internal::{RELEASE_LEVEL, TIME_LEVEL, time_of};
+use crate::kv::internal::{COMPRESSION_LEVEL, RELEASE_LEVEL, TIME_LEVEL, time_of};
 use crate::raft::{ApplyInput, Committed, Entry, Payload};
 use crate::random::Random;
 use crate::replica::internal::{BatchApply, BatchOutput};
@@ -145,7 +145,11 @@ impl<'a> Recorder<'a> {
         make.workload.think = make.workload.think.max(80_000);
         make.workload.leases = make.workload.leases.min(100);
         make.workload.value_bytes = make.workload.value_bytes.min(1_024);
-        make.level = Some(if setup.logs_times { TIME_LEVEL } else { RELEASE_LEVEL });
+        make.level = Some(match (setup.logs_times, Random::new(seed, 73).chance(500)) {
+            (true, true) => COMPRESSION_LEVEL,
+            (true, false) => TIME_LEVEL,
+            (false, _) => RELEASE_LEVEL,
+        });
         let mut cluster = Cluster::new(make);
         cluster.applied_log = Some(Vec::new());
         Self {

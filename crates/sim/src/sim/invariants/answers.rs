@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::permissions::{self, PermissionHistory};
 use super::{CheckResult, Invariants, broken};
 use crate::kv::access::Principal;
-use crate::kv::internal::{SubmitError, SubmitResult, release_in_model, without_time};
+use crate::kv::internal::{COMPRESSION_LEVEL, SubmitError, SubmitResult, release_in_model, without_time};
 use crate::kv::{Action, Command, Model, OpResult, Submission, TxnResult, Work};
 use crate::raft::{Entry, Payload};
 use crate::sim::clients::{ClientCall, Ending, Reply};
@@ -130,7 +130,7 @@ impl Replay {
         let Ok(submission) = Submission::decode(data) else { return Ok(()) };
         let refusal = self.permissions.take(entry.index, &submission, &self.model);
         let Work::Command(command) = submission.work else { return Ok(()) };
-        let digest = if submission.principal.is_some() {
+        let digest = if submission.principal.is_some() || Command::feature_level(data) == COMPRESSION_LEVEL {
             command_digest(&command.encode())
         } else {
             command_digest(data)

@@ -208,7 +208,9 @@ impl Episode<'_> {
         match (blight, random.below(8)) {
             (Blight::Values, _) => {
                 for number in (0..COLD_KEYS).filter(|number| number % cluster.machines.len() != node) {
-                    machine.state.harm_values(|disk, _| disk.flip_within(cold(number).1.as_bytes(), random));
+                    // A compressed value has this part as it is, too.
+                    let start = format!("cold value {number}~");
+                    machine.state.harm_values(|disk, _| disk.flip_within(start.as_bytes(), random));
                 }
                 "cold values".into()
             }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{SharedStateDisk, SimState, StateDisk, VALUE_BYTES_MIN};
 use crate::kv::Store;
-use crate::kv::internal::{StateMachine, scrub_rows};
+use crate::kv::internal::{StateMachine, compress, scrub_rows};
 use crate::random::Random;
 use crate::sim::disk::SimDisk;
 use crate::storage::StorageError;
@@ -36,9 +36,11 @@ impl SharedStateDisk {
         disk.is_damaged && disk.records.is_empty()
     }
 
-    /// Returns whether a value file has `bytes`.
+    /// Returns whether a value file has the value `bytes`, compressed or not.
     pub(in crate::sim) fn holds(&self, bytes: &[u8]) -> bool {
-        self.harm_values(|disk, _| disk.holds(bytes))
+        self.harm_values(|disk, _| {
+            disk.holds(bytes) || compress(bytes).is_some_and(|frame| disk.holds(&frame))
+        })
     }
 
     pub(in crate::sim) fn harm_values<T>(&self, harm: impl FnOnce(&mut SimDisk, &Path) -> T) -> T {

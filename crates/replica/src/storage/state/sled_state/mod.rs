@@ -22,7 +22,7 @@ use super::{
 };
 use crate::kv::View;
 use crate::kv::internal::ValueCache;
-use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, StateView};
 use crate::storage::StorageError;
 use crate::storage::data_dir::{raise_value_layout, value_layout};
 use crate::storage::files::OsFiles;
@@ -32,7 +32,8 @@ const CURRENT: &str = "current";
 /// Dead records in sled's blocks that are not worth a rewrite, in bytes.
 const REWRITE_FLOOR_BYTES: u64 = 16 << 20;
 /// Every program of such a feature level reads that layout. Below it, a member can still go back to one that does not.
-const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 3] = [
+const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 4] = [
+    (COMPRESSION_LEVEL, ValueLayout::Compressed),
     (FeatureLevel(7), ValueLayout::Digests),
     (FeatureLevel(4), ValueLayout::Files),
     (FeatureLevel(3), ValueLayout::Single),
@@ -161,7 +162,7 @@ impl SledStore {
         keeps_files: bool,
     ) -> Result<(), StorageError> {
         generation.seal()?;
-        if generation.values.layout == ValueLayout::Digests {
+        if generation.values.layout >= ValueLayout::Digests {
             *self.undigested_bytes.get_mut() = 0;
         }
         // The layout may have been raised while it was written.
@@ -187,11 +188,18 @@ impl SledStore {
 
     /// Converts the directory to `layout`, unless it has that or a later one.
     fn raise_layout(&mut self, layout: ValueLayout) -> Result<(), StorageError> {
-        // A rewrite under way copies the values as the old layout has them.
-        if self.generation.values.layout < layout && !self.reclaim.is_rewriting() {
+        let present = self.generation.values.layout;
+        // A rewrite under way copies the values as the old layout has them, unless they are in value files.
+        if present < layout && (present >= ValueLayout::Files || !self.reclaim.is_rewriting()) {
             self.generation.values.layout = raise_value_layout(&self.meta, layout)?;
         }
         Ok(())
+    }
+
+    /// Value files take compressed values as they come, so the directory must have their format before a record lists them.
+    fn raise_before_recording(&mut self, checkpoint: &Checkpoint) -> Result<(), StorageError> {
+        let has_files = self.generation.values.layout >= ValueLayout::Files;
+        if has_files { self.raise_layout(layout_of(checkpoint)) } else { Ok(()) }
     }
 
     /// As [`CheckpointStore::restore`], for records that `decode` reads.
@@ -227,6 +235,11 @@ impl SledStore {
     #[doc(hidden)]
     pub fn cache_values(&self, cache_bytes: usize) {
         self.generation.values.files.set_cache(ValueCache::new(cache_bytes, super::values::VALUE_BYTES_MIN));
+    }
+
+    #[cfg(test)]
+    pub(super) fn layout(&self) -> ValueLayout {
+        value_layout(&self.meta).expect("the identity can be read")
     }
 
     fn covers(&self, position: LogPosition) -> bool {
@@ -287,16 +300,14 @@ impl CheckpointStore for SledStore {
             return Ok(());
         }
         assert!(last.revision.main <= checkpoint.revision, "{last:?} is beyond {checkpoint:?}");
+        self.raise_before_recording(&checkpoint)?;
         let recorded = self.generation.commit(Recorded::new(&checkpoint, self.committed))?;
         self.committed = recorded.contents;
         // A rewrite reads back what is committed while it runs.
         if !self.reclaim.is_rewriting() {
             self.generation.forget_cached_values();
         }
-        let level = checkpoint.configuration.feature_level;
-        if let Some((_, layout)) = LAYOUT_LEVELS.into_iter().find(|(needed, _)| level >= *needed) {
-            self.raise_layout(layout)?;
-        }
+        self.raise_layout(layout_of(&checkpoint))?;
         self.checkpoint = checkpoint;
         Ok(())
     }
@@ -316,6 +327,7 @@ impl CheckpointStore for SledStore {
             let what = format!("{last:?} as {checkpoint:?} in place of {:?}", self.checkpoint);
             return Err(StorageError::Disorder { path: staging.generation().path().to_owned(), what });
         }
+        self.raise_before_recording(&checkpoint)?;
         let (generation, checkpoint) =
             (staging.into_generation(), Checkpoint { installed: true, ..checkpoint });
         if let Some(home) = self.home.clone() {
@@ -380,6 +392,15 @@ impl CheckpointStore for SledStore {
     fn rewrite_room_bytes(&self, live_bytes: u64) -> u64 {
         self.room_to_hold(live_bytes)
     }
+}
+
+/// The latest layout that every member of the checkpoint's cluster reads.
+fn layout_of(checkpoint: &Checkpoint) -> ValueLayout {
+    let level = checkpoint.configuration.feature_level;
+    LAYOUT_LEVELS
+        .into_iter()
+        .find(|(needed, _)| level >= *needed)
+        .map_or(ValueLayout::Inline, |(_, layout)| layout)
 }
 
 /// What sled's log takes for so many bytes of records, whole segments aside. Measured, with values of 100 bytes to 1 MB:

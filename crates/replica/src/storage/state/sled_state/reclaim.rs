@@ -6,7 +6,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, sled_bytes_max};
+use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, layout_of, sled_bytes_max};
 use crate::storage::StorageError;
 use crate::storage::files::{FREED_BYTES, OsFiles};
 use crate::storage::space::{Space, free_bytes};
@@ -166,7 +166,7 @@ impl SledStore {
 
     /// Whether a rewrite would spare the next start from reading the values.
     fn adds_digests(&self) -> bool {
-        self.generation.values.layout == ValueLayout::Digests
+        self.generation.values.layout >= ValueLayout::Digests
             && self.undigested_bytes.load(Ordering::Relaxed) > self.rewrite_floor_bytes
     }
 
@@ -220,7 +220,7 @@ impl SledStore {
             let copy_bytes = sled_bytes_max(self.committed.bytes) + self.committed.value_bytes;
             // Without room for a copy, getting out matters more than the way back to an earlier release.
             if !always_rewrites && free_bytes < copy_bytes + self.reclaim.reserve_bytes {
-                self.raise_layout(ValueLayout::Files)?;
+                self.raise_layout(layout_of(&self.checkpoint).max(ValueLayout::Files))?;
             }
         }
         if self.generation.values.layout < ValueLayout::Files {

@@ -9,8 +9,11 @@ use bytes::Bytes;
 use super::crash::after_a_crash;
 use super::values::of_format;
 use super::*;
-use crate::kv::internal::{RELEASE_LEVEL, StateMachine, StateView, release_previous};
-use crate::kv::{Action, Condition, Keys, Op, Store, Txn};
+use crate::kv::internal::{
+    COMPRESSION_LEVEL, RELEASE_LEVEL, StateMachine, StateView, compress_entry, decode_entry,
+    release_previous, stored_bytes,
+};
+use crate::kv::{Action, Command, Condition, Keys, Op, Store, Txn};
 use crate::random::Random;
 use crate::storage::state::database::at_flush;
 use crate::types::FeatureLevel;
@@ -55,7 +58,13 @@ impl DrivenState {
     fn apply(&mut self, action: Action) {
         self.index += 1;
         let mut records = Vec::new();
-        self.store.execute_command(LogIndex(self.index), LogTime(0), action.into(), &mut records).unwrap();
+        let plain = Command::from(action).encode();
+        let entry = compress_entry(&plain, 1024).filter(|_| self.level >= COMPRESSION_LEVEL).unwrap_or(plain);
+        let (submission, frames) = decode_entry(&entry).unwrap();
+        let (level, index) = (self.level, LogIndex(self.index));
+        frames
+            .lend(&mut self.store, |store| store.execute(level, index, LogTime(0), submission, &mut records))
+            .unwrap();
         release_previous(&mut self.store, self.level);
         let configuration = Arc::new(Configuration { feature_level: self.level, ..Configuration::default() });
         assert!(self.state.make_room(&records).unwrap());
@@ -80,7 +89,7 @@ impl DrivenState {
 
     /// Begins a round if one is due, and returns whether it was.
     fn begin(&mut self) -> bool {
-        let is_due = self.state.needs_rewrite(self.store.size_bytes()).unwrap();
+        let is_due = self.state.needs_rewrite(stored_bytes(&self.store)).unwrap();
         if is_due {
             self.state.begin_reclaim(self.state.checkpoint().applied, &self.store.view()).unwrap();
         }
@@ -254,5 +263,36 @@ fn formats_5_and_6_stay_until_the_cluster_cannot_go_back_and_are_then_converted(
         assert!(!node.begin(), "nothing is left to do");
         let live_bytes = node.store.size_bytes();
         assert!((live_bytes * 9 / 10..live_bytes * 11 / 10).contains(&node.value_bytes()), "format {format}");
+    }
+}
+
+#[test]
+fn compressed_values_wait_for_their_level_and_are_collected_by_the_space_that_they_take() {
+    let mut node = DrivenState::new(8, 8);
+    let layout = |node: &DrivenState| node.state.layout();
+    assert_eq!(layout(&node), ValueLayout::Digests);
+    node.state.cache_values(0);
+    node.store = Store::at(node.store.revision()).with_stubs(512);
+    node.state.restore(&mut |record| node.store.load(record)).unwrap();
+    let plain_bytes = node.value_bytes();
+
+    node.level = COMPRESSION_LEVEL;
+    node.overwrite(300);
+    assert_eq!(layout(&node), ValueLayout::Compressed);
+    assert!(node.begin(), "most of the plain values are dead");
+    node.finish_with_crashes();
+    (0..KEYS).for_each(|key| node.put(key));
+    node.overwrite(1500);
+    while node.begin() {
+        node.finish();
+    }
+    assert!(node.value_bytes() < plain_bytes / 10, "{} of {plain_bytes}", node.value_bytes());
+    node.assert_survives_a_crash();
+
+    let mut restarted = Store::at(node.store.revision()).with_stubs(512);
+    node.state.restore(&mut |record| restarted.load(record)).unwrap();
+    assert_eq!(stored_bytes(&restarted), stored_bytes(&node.store));
+    for row in restarted.rows_by_revision() {
+        assert_eq!(row.whole().unwrap().value_len(), row.value_len());
     }
 }

@@ -218,7 +218,8 @@ fn a_piece_that_is_missing_or_changed_is_damage() {
 fn pieces(data: &Path) -> Vec<(Vec<u8>, Vec<u8>)> {
     let generation = Database::open(&generation_path(data, 1)).unwrap();
     let tree = generation.tree("blocks").unwrap();
-    tree.iter().map(Result::unwrap).map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
+    let written = tree.iter().map(Result::unwrap).filter(|(_, value)| !value.is_empty());
+    written.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
 /// Replaces a piece of the first generation, or removes it.
@@ -506,4 +507,18 @@ fn a_rewrite_does_not_hide_that_a_snapshot_was_installed() {
     state.begin_rewrite(checkpoint(400).applied, Box::new(live(400).into_iter())).unwrap();
     while state.continue_rewrite().unwrap() {}
     check(state, directory.path(), &installed(400), &live(400));
+}
+
+#[test]
+fn sled_writes_a_small_row_about_once() {
+    let directory = temporary();
+    let mut state = open(directory.path());
+    let mut record_bytes = 0;
+    for round in 0..40 {
+        let entries = round * 3_000 + 1..=(round + 1) * 3_000;
+        record_bytes += applied(entries.clone()).iter().map(StateRecord::size_bytes).sum::<usize>() as u64;
+        commit(&mut state, entries);
+    }
+    let file_bytes = std::fs::metadata(generation_path(directory.path(), 1).join("db")).unwrap().len();
+    assert!(file_bytes < record_bytes * 3 / 2, "{file_bytes} bytes for records of {record_bytes}");
 }

@@ -8,7 +8,7 @@ use super::ValueFiles;
 use super::group::{ENTRY_BYTES, FileWriter};
 use super::plan::{CollectionGoal, FileUse, plan};
 use crate::kv::Row;
-use crate::kv::internal::{Caching, load_rows};
+use crate::kv::internal::{Caching, load_rows, stored_len};
 use crate::storage::StorageError;
 use crate::storage::files::Files;
 use crate::types::RowRevision;
@@ -42,7 +42,7 @@ pub struct CollectionPiece {
 }
 
 fn copied_bytes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u64 {
-    rows.into_iter().map(|row| (ENTRY_BYTES + row.value_len()) as u64).sum()
+    rows.into_iter().map(|row| (ENTRY_BYTES + stored_len(row)) as u64).sum()
 }
 
 impl<F: Files> ValueFiles<F> {

@@ -5,10 +5,13 @@
 //! entry   8 main revision, 4 sub revision, 4 length
 //! ```
 //!
+//! From format 9 on, a value whose entry has a smaller length than its stub is a zstd frame.
+//!
 //! The checksum covers the file's number, the group's offset, the count and the entries. Each value's checksum is in its stub.
 //! With an index in every group, a file is complete after each flush, and nothing has to be written to close it.
 
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,7 +20,7 @@ use crc32c::{crc32c, crc32c_append};
 
 use super::{ListedFile, ValueDirectory};
 use crate::kv::Row;
-use crate::kv::internal::{LARGE_VALUE_BYTES, ValueHome};
+use crate::kv::internal::{LARGE_VALUE_BYTES, ValueHome, stored_value};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 use crate::storage::state::database::reserve;
@@ -27,6 +30,8 @@ const HEAD_BYTES: usize = 8;
 pub(super) const ENTRY_BYTES: usize = 16;
 /// A group is written once its values have this size.
 const GROUP_BYTES: usize = 256 << 10;
+/// Or once it has this many, which only compressed values reach. It bounds the search for an index behind damage.
+const GROUP_VALUES_MAX: usize = GROUP_BYTES / LARGE_VALUE_BYTES;
 
 /// One value in the index of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +112,7 @@ impl<H: File> OpenFile<H> {
 
     /// Returns the offset of the first intact index behind a damaged one, or else the file's end.
     pub(super) fn index_behind(&self, number: u64, offset: u64) -> Result<u64, StorageError> {
-        const INDEX_BYTES_MAX: usize = HEAD_BYTES + ENTRY_BYTES * (GROUP_BYTES / LARGE_VALUE_BYTES);
+        const INDEX_BYTES_MAX: usize = HEAD_BYTES + ENTRY_BYTES * GROUP_VALUES_MAX;
         let end = self.bytes.min(self.file.size_bytes().map_err(StorageError::of_read(&self.path))?);
         let mut window = Vec::new();
         for start in (offset + 1..end).step_by(GROUP_BYTES) {
@@ -165,16 +170,16 @@ pub(super) struct FileWriter<F: Files> {
     /// The entries and the values of that group.
     entries: Vec<u8>,
     values: Vec<u8>,
-    /// The stubs of that group with their offsets in `values`, and those of written groups with their offsets in the file.
-    grouped: Vec<(Row, u64)>,
-    unplaced: Vec<(Row, u64)>,
+    /// The stubs of that group with their places in `values`, and those of written groups with their places in the file.
+    grouped: Vec<(Row, Range<u64>)>,
+    unplaced: Vec<(Row, Range<u64>)>,
     pub(super) is_flushed: bool,
     is_name_durable: bool,
 }
 
 impl FileWriter<OsFiles> {
     pub(super) fn make_room(&mut self, count: u64, value_bytes: u64) -> Result<bool, StorageError> {
-        let groups = 1 + value_bytes / GROUP_BYTES as u64;
+        let groups = 1 + value_bytes / GROUP_BYTES as u64 + count / GROUP_VALUES_MAX as u64;
         let bytes = groups * HEAD_BYTES as u64 + count * ENTRY_BYTES as u64 + value_bytes;
         let (path, end) = (self.path(), self.end);
         reserve(&path, self.file().map(|file| (file, end)), bytes)
@@ -246,22 +251,25 @@ impl<F: Files> FileWriter<F> {
         if !self.unplaced.is_empty()
             && let Some(home) = self.directory.home(self.number)
         {
-            for (row, offset) in std::mem::take(&mut self.unplaced) {
-                home.place(&row, offset);
+            for (row, bytes) in std::mem::take(&mut self.unplaced) {
+                home.place(&row, bytes);
             }
         }
     }
 
     pub(super) fn push(&mut self, row: &Row, whole: &Row) -> Result<(), StorageError> {
-        self.grouped.extend(row.is_stub().then(|| (row.clone(), self.values.len() as u64)));
+        let (stored, start) = (stored_value(whole), self.values.len() as u64);
+        self.grouped.extend(row.is_stub().then(|| (row.clone(), start..start + stored.len() as u64)));
         let revision = row.revision();
         self.first.get_or_insert(revision);
         self.entries.put_u64_le(revision.main.0);
         self.entries.put_u32_le(revision.sub);
-        self.entries.put_u32_le(u32::try_from(row.value_len()).expect("a row's value is below 4 GiB"));
-        self.values.extend_from_slice(whole.value());
+        self.entries.put_u32_le(u32::try_from(stored.len()).expect("a row's value is below 4 GiB"));
+        self.values.extend_from_slice(stored);
         self.is_flushed = false;
-        if self.values.len() >= GROUP_BYTES { self.write_group() } else { Ok(()) }
+        let is_full =
+            self.values.len() >= GROUP_BYTES || self.entries.len() >= GROUP_VALUES_MAX * ENTRY_BYTES;
+        if is_full { self.write_group() } else { Ok(()) }
     }
 
     fn write_group(&mut self) -> Result<(), StorageError> {
@@ -281,7 +289,8 @@ impl<F: Files> FileWriter<F> {
         let written = self.file().and_then(write);
         written.map_err(StorageError::disk("write", &self.path()))?;
         self.end = values_at + values.len() as u64;
-        self.unplaced.extend(self.grouped.drain(..).map(|(row, offset)| (row, values_at + offset)));
+        let in_file = |(row, bytes): (Row, Range<u64>)| (row, values_at + bytes.start..values_at + bytes.end);
+        self.unplaced.extend(self.grouped.drain(..).map(in_file));
         values.clear();
         values.shrink_to(2 * GROUP_BYTES);
         self.values = values;

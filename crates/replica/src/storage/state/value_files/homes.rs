@@ -10,11 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::kv::internal::{ValueCache, ValueError, ValueFault, ValueHome, ValueSource};
+use crate::kv::internal::{NOWHERE, ValueCache, ValueError, ValueFault, ValueHome, ValueSource};
 use crate::storage::files::{File, Files};
-
-/// The offset of a value whose place in its file is not known.
-pub(super) const NOWHERE: u64 = 1 << 62;
 
 /// The files of one directory that stubs may refer to.
 pub(super) struct Homes<F: Files> {

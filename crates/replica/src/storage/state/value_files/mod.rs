@@ -43,7 +43,7 @@ pub use reader::{Located, ValueReader};
 use self::group::{FileWriter, OpenFile};
 use super::values::RowStub;
 use crate::kv::Row;
-use crate::kv::internal::{ValueCache, ValueHome};
+use crate::kv::internal::{Caching, ValueCache, ValueHome, load_rows};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 use crate::types::RowRevision;
@@ -252,7 +252,9 @@ impl<F: Files> ValueFiles<F> {
     /// # Errors
     /// The write failed.
     pub fn push(&mut self, row: &Row) -> Result<RowStub, StorageError> {
-        self.writer().push(row, &row.whole()?).map(|()| RowStub::by_revision(row))
+        let mut whole = [row.clone()];
+        load_rows(&mut whole, Caching::Bypass)?;
+        self.writer().push(row, &whole[0]).map(|()| RowStub::by_revision(row))
     }
 
     /// Makes all values durable, and the names of their files.

@@ -2,12 +2,13 @@
 //! If the state has stubs in memory, only the values of stubs without a digest are read.
 
 use std::collections::{HashSet, VecDeque};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use super::group::{IndexEntry, OpenFile};
 use super::{ListedFile, ValueDirectory, ValueFiles};
-use crate::kv::internal::StateRecord;
+use crate::kv::internal::{NOWHERE, StateRecord, compressed_stub};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files};
 use crate::storage::state::values::{BlockItem, RowStub};
@@ -18,10 +19,13 @@ const GAP_BYTES_MAX: u64 = 32 << 10;
 /// What stays in the page cache behind a read, because another thread may not have got so far.
 const CACHED_BYTES: u64 = 16 << 20;
 
+/// A file, and the bytes of one value in it.
+type ValuePlace<H> = (Arc<OpenFile<H>>, Range<u64>);
+
 /// A record, or a stub with the place of its value.
 pub struct Located<H: File> {
     stored: BlockItem,
-    place: Option<(Arc<OpenFile<H>>, u64)>,
+    place: Option<ValuePlace<H>>,
 }
 
 /// Walks through the value files in step with the stubs, which must come in the order of their revisions.
@@ -99,18 +103,20 @@ impl<F: Files> ValueReader<F> {
             let lost =
                 || StorageError::damaged(&self.directory.path_of(number), "a value without a digest is lost");
             let (home, row) = self.directory.home(number).zip(stub.in_memory()).ok_or_else(lost)?;
-            home.place(&row, super::homes::NOWHERE);
+            // Only the index knew whether it was compressed. Its repair stores it as it is, which every format allows.
+            home.place(&row, NOWHERE..NOWHERE + u64::from(stub.length));
             return Ok(Some(Located { stored: BlockItem::Whole(StateRecord::Row(row)), place: None }));
         }
         if place.is_none() {
             self.skipped.insert(stub.row().key().into());
             return Ok(None);
         }
-        if let Some((file, offset)) = &place
+        if let Some((file, bytes)) = &place
             && let Some(home) = &file.home
             && let Some(row) = stub.in_memory()
         {
-            home.place(&row, *offset);
+            let row = compressed_stub(row, length_of(bytes));
+            home.place(&row, bytes.clone());
             return Ok(Some(Located { stored: BlockItem::Whole(StateRecord::Row(row)), place: None }));
         }
         Ok(Some(Located { stored, place }))
@@ -127,12 +133,11 @@ impl<F: Files> ValueReader<F> {
         Err(StorageError::damaged(&self.directory.path, "a value that was not compacted is missing"))
     }
 
-    #[expect(clippy::type_complexity, reason = "the place of a `Located`")]
-    fn find(&mut self, stub: &RowStub) -> Result<Option<(Arc<OpenFile<F::File>>, u64)>, StorageError> {
+    fn find(&mut self, stub: &RowStub) -> Result<Option<ValuePlace<F::File>>, StorageError> {
         if let (Some(single), Some(offset)) = (&self.single, stub.offset)
             && offset < single.bytes
         {
-            return Ok(Some((Arc::clone(single), offset)));
+            return Ok(Some((Arc::clone(single), offset..offset + u64::from(stub.length))));
         }
         let wanted = stub.row().revision();
         while let Some(entry) = self.peek()?.filter(|entry| entry.revision <= wanted) {
@@ -141,7 +146,8 @@ impl<F: Files> ValueReader<F> {
             self.gap = None;
             self.offset += u64::from(entry.length);
             if entry.revision == wanted {
-                return Ok(self.current.as_ref().map(|(_, file)| (Arc::clone(file), offset)));
+                let bytes = offset..offset + u64::from(entry.length.min(stub.length));
+                return Ok(self.current.as_ref().map(|(_, file)| (Arc::clone(file), bytes)));
             }
         }
         Ok(None)
@@ -205,6 +211,10 @@ impl<F: Files> ValueReader<F> {
     }
 }
 
+fn length_of(bytes: &Range<u64>) -> usize {
+    usize::try_from(bytes.end - bytes.start).expect("a value is below 4 GiB")
+}
+
 impl<H: File> Located<H> {
     /// Returns the bytes that loading it reads.
     #[must_use]
@@ -221,28 +231,27 @@ impl<H: File> Located<H> {
         // What `buffer` holds: the values of the items before `buffered_until`, from the offset `buffered_at` on.
         let (mut buffered_until, mut buffered_at) = (0, 0);
         for (at, item) in items.iter().enumerate() {
-            let (BlockItem::Stub(stub), Some((file, offset))) = (&item.stored, &item.place) else {
+            let (BlockItem::Stub(stub), Some((file, bytes))) = (&item.stored, &item.place) else {
                 records.push(item.stored.record().clone());
                 continue;
             };
+            let offset = bytes.start;
             if at >= buffered_until {
-                let (count, end) = Self::run(&items[at..], file, *offset);
-                file.read(buffer, *offset, end - offset)?;
+                let (count, end) = Self::run(&items[at..], file, offset);
+                file.read(buffer, offset, end - offset)?;
                 file.file.forget_cached_before(end.saturating_sub(CACHED_BYTES));
                 buffered_until = at + count;
-                buffered_at = *offset;
+                buffered_at = offset;
             }
             let start = usize::try_from(offset - buffered_at).unwrap_or(usize::MAX);
-            records.push(
-                match (stub.whole(&buffer[start..][..stub.length as usize], &file.path)?, &file.home) {
-                    (StateRecord::Row(row), Some(home)) => {
-                        let row = row.stubbed(1);
-                        home.place(&row, *offset);
-                        StateRecord::Row(row)
-                    }
-                    (record, _) => record,
-                },
-            );
+            records.push(match (stub.whole(&buffer[start..][..length_of(bytes)], &file.path)?, &file.home) {
+                (StateRecord::Row(row), Some(home)) => {
+                    let row = row.stubbed(1);
+                    home.place(&row, bytes.clone());
+                    StateRecord::Row(row)
+                }
+                (record, _) => record,
+            });
         }
         Ok(records)
     }
@@ -251,11 +260,11 @@ impl<H: File> Located<H> {
     fn run(items: &[Self], file: &Arc<OpenFile<H>>, offset: u64) -> (usize, u64) {
         let mut end = offset;
         let is_served = |item: &&Self| {
-            let Some((other, at)) = &item.place else { return true };
-            let is_near =
-                Arc::ptr_eq(file, other) && at.checked_sub(end).is_some_and(|gap| gap <= GAP_BYTES_MAX);
+            let Some((other, bytes)) = &item.place else { return true };
+            let is_near = Arc::ptr_eq(file, other)
+                && bytes.start.checked_sub(end).is_some_and(|gap| gap <= GAP_BYTES_MAX);
             if is_near {
-                end = at + item.value_bytes();
+                end = bytes.end;
             }
             is_near
         };

@@ -1,5 +1,7 @@
 //! A change of a key in one allocation, which index, history, checkpoints and answers share.
 
+mod compressed;
+
 use std::fmt;
 use std::num::NonZeroU64;
 use std::ops::Range;
@@ -9,6 +11,8 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 use triomphe::ThinArc;
 
+use self::compressed::{LENGTH_BYTES, length_bytes};
+pub use self::compressed::{compressed_stub, stored_len, stored_value, with_stored_value};
 use super::digest::digest_bytes;
 use super::values::{Caching, StoredValue, ValueError, load_rows};
 use crate::types::{LeaseId, Revision, RowRevision};
@@ -18,6 +22,9 @@ use crate::types::{LeaseId, Revision, RowRevision};
 // Behind the head are a byte that tells where the key begins and whether the row deletes, the `NUMBERS` as LEB128, key and
 // value. Most numbers are small, so all this takes about half of a record's head. The pointer is thin: index and history
 // hold up to three for each row.
+//
+// A row that `IS_COMPRESSED` ends with the length of its value's frame. A whole one has that frame behind its value, on the way from an
+// entry or a snapshot to a value file, or back. It equals the row without it.
 #[derive(Clone)]
 pub struct Row(ThinArc<RowHead, u8>);
 
@@ -33,21 +40,19 @@ const _: () = assert!(size_of::<RowHead>() == 16);
 /// A stub equals its whole row.
 impl PartialEq for Row {
     fn eq(&self, other: &Self) -> bool {
-        let is_partial = self.is_stub() || other.is_stub();
-        (self.digest(), self.mod_revision()) == (other.digest(), other.mod_revision())
-            && if is_partial {
-                self.without_value() == other.without_value()
-            } else {
-                self.bytes() == other.bytes()
-            }
+        (self.digest(), self.mod_revision(), self.is_deletion())
+            == (other.digest(), other.mod_revision(), other.is_deletion())
+            && self.without_value()[NUMBERS..] == other.without_value()[NUMBERS..]
+            && (self.is_stub() || other.is_stub() || self.value() == other.value())
     }
 }
 
 impl Eq for Row {}
 
-/// The place of the byte that tells where the key begins, and [`IS_DELETION`].
+/// The place of the byte that tells where the key begins, [`IS_DELETION`] and [`IS_COMPRESSED`].
 const KEY_AT: usize = 0;
 const IS_DELETION: u8 = 0x80;
+const IS_COMPRESSED: u8 = 0x40;
 const NUMBERS: usize = KEY_AT + 1;
 /// The numbers, in their order.
 const KEY_BYTES: usize = 0;
@@ -79,7 +84,7 @@ impl Row {
         version: u64,
         lease: LeaseId,
     ) -> Self {
-        Self::new(revision, key, Some(value), [create_revision.0, version, lease.0])
+        Self::new(revision, key, Some(value), [create_revision.0, version, lease.0], None)
     }
 
     /// A key is deleted.
@@ -88,18 +93,26 @@ impl Row {
     /// As [`Row::put`].
     #[must_use]
     pub fn deletion(revision: RowRevision, key: &[u8]) -> Self {
-        Self::new(revision, key, None, [0; 3])
+        Self::new(revision, key, None, [0; 3], None)
     }
 
-    fn new(revision: RowRevision, key: &[u8], value: Option<&[u8]>, numbers: [u64; 3]) -> Self {
+    fn new(
+        revision: RowRevision,
+        key: &[u8],
+        value: Option<&[u8]>,
+        numbers: [u64; 3],
+        frame: Option<&[u8]>,
+    ) -> Self {
         let mut buffer = Buffer::from_slice(&head(revision, key, value, numbers));
+        let value = value.unwrap_or_default();
+        buffer.reserve_exact(key.len() + value.len() + frame.map_or(0, |frame| frame.len() + LENGTH_BYTES));
         buffer.extend_from_slice(key);
-        buffer.extend_from_slice(value.unwrap_or_default());
-        Self::of_record(&mut buffer)
+        buffer.extend_from_slice(value);
+        Self::of_record(&mut buffer, frame)
     }
 
-    /// Makes the row of the record in `buffer`, whose head it overwrites.
-    fn of_record(buffer: &mut Buffer) -> Self {
+    /// Makes the row of the record in `buffer`, whose head it overwrites. `frame` must expand to its value.
+    fn of_record(buffer: &mut Buffer, frame: Option<&[u8]>) -> Self {
         let record = &buffer[..];
         let digest = digest_bytes(0, record);
         let (main, sub) = (u64_at(record, 0), u32_at(record, 8));
@@ -121,6 +134,11 @@ impl Row {
             end += 1;
         }
         head[KEY_AT] = u8::try_from(end).expect("at most 41") | if is_deletion { IS_DELETION } else { 0 };
+        if let Some(frame) = frame {
+            head[KEY_AT] |= IS_COMPRESSED;
+            buffer.extend_from_slice(frame);
+            buffer.extend_from_slice(&length_bytes(frame.len()));
+        }
         let start = HEAD_BYTES - end;
         buffer[start..HEAD_BYTES].copy_from_slice(&head[..end]);
         Self::of_parts(digest, Revision(main), &buffer[start..])
@@ -136,7 +154,7 @@ impl Row {
 
     /// What [`Row::encode`] appends, in bytes.
     pub(super) fn encoded_bytes(&self) -> usize {
-        HEAD_BYTES + self.bytes().len() - self.key_at()
+        HEAD_BYTES + self.value_end() - self.key_at()
             + self.stored().map_or(0, |stored| stored.length as usize)
     }
 
@@ -145,10 +163,14 @@ impl Row {
         if self.is_stub() {
             return self.cached().expect("a row is loaded before it is encoded").encode(out);
         }
+        self.encode_head(out);
+        out.extend_from_slice(&self.bytes()[self.key_at()..self.value_end()]);
+    }
+
+    fn encode_head(&self, out: &mut Vec<u8>) {
         let value = (!self.is_deletion()).then(|| self.value());
         let numbers = [self.create_revision().0, self.version(), self.lease().0];
         out.extend_from_slice(&head(self.revision(), self.key(), value, numbers));
-        out.extend_from_slice(&self.bytes()[self.key_at()..]);
     }
 
     /// The first row in `bytes`, as a record holds it.
@@ -163,7 +185,7 @@ impl Row {
         if value_bytes == NO_VALUE && head[12..36] != [0; 24] {
             return Err("a tombstone with the metadata of a live key");
         }
-        Ok(Self::of_record(&mut Buffer::from_slice(encoded)))
+        Ok(Self::of_record(&mut Buffer::from_slice(encoded), None))
     }
 
     /// A digest of all of it.
@@ -239,7 +261,7 @@ impl Row {
     }
 
     fn key_at(&self) -> usize {
-        (self.bytes()[KEY_AT] & !IS_DELETION).into()
+        (self.bytes()[KEY_AT] & !(IS_DELETION | IS_COMPRESSED)).into()
     }
 
     fn key_range(&self) -> Range<usize> {
@@ -262,7 +284,7 @@ impl Row {
     /// What the key holds; nothing after a deletion.
     #[must_use]
     pub fn value(&self) -> &[u8] {
-        &self.bytes()[self.value_at()..]
+        &self.bytes()[self.value_at()..self.value_end()]
     }
 
     fn value_at(&self) -> usize {
@@ -280,7 +302,7 @@ impl Row {
     /// [`Row::value`], which keeps the row's memory.
     #[must_use]
     pub fn shared_value(&self) -> Bytes {
-        Bytes::from_owner(RowBytes(self.clone())).slice(self.value_at()..)
+        Bytes::from_owner(RowBytes(self.clone())).slice(self.value_at()..self.value_end())
     }
 }
 
@@ -333,8 +355,11 @@ impl Row {
     /// Returns a stub if the value has at least `bytes_min`. It keeps the whole row until it is given a place.
     #[must_use]
     pub fn stubbed(self, bytes_min: usize) -> Self {
-        if self.bytes().len() < bytes_min || self.is_stub() || self.value_len() < bytes_min.max(1) {
+        if self.is_stub() {
             return self;
+        }
+        if self.bytes().len() < bytes_min || self.value_len() < bytes_min.max(1) {
+            return self.without_frame();
         }
         let length = u32::try_from(self.value_len()).expect("a value is below 4 GiB");
         self.with_stored(StoredValue::new(
@@ -352,12 +377,17 @@ impl Row {
     }
 
     fn with_stored(&self, stored: Arc<StoredValue>) -> Self {
-        Self(ThinArc::from_header_and_slice(RowHead::Shared(stored), self.without_value()))
+        let head = RowHead::Shared(stored);
+        match self.frame_len() {
+            None => Self(ThinArc::from_header_and_slice(head, self.without_value())),
+            length => Self(ThinArc::from_header_and_slice(head, &self.joined(&[], &[], length))),
+        }
     }
 
-    /// The whole row of a stub, whose `value` has been verified.
-    pub(super) fn completed(&self, value: &[u8]) -> Self {
-        Self::of_parts(self.digest(), self.mod_revision(), &[self.without_value(), value].concat())
+    /// The whole row of a stub, whose `value` has been verified, as has its `frame`.
+    pub(super) fn completed(&self, value: &[u8], frame: Option<&[u8]>) -> Self {
+        let bytes = self.joined(value, frame.unwrap_or_default(), frame.map(<[u8]>::len));
+        Self::of_parts(self.digest(), self.mod_revision(), &bytes)
     }
 }
 

@@ -1,0 +1,30 @@
+//! Compresses the large values of a write, once, on the member that takes the request.
+
+use bytes::Bytes;
+use tokio::task::spawn_blocking;
+
+use crate::driver::Handle;
+use crate::kv::internal::{COMPRESSION_LEVEL, compress_entry};
+use crate::service::RuleSettings;
+
+/// A smaller value gains too little for the attempt: a Kubernetes Lease of 500 bytes shrinks by a fifth.
+const VALUE_BYTES_MIN: usize = 1 << 10;
+/// So much takes an I/O thread about 0.1 ms, which is less than handing it to another thread and back costs under load.
+const INLINE_BYTES_MAX: usize = 32 << 10;
+
+/// Returns whether an entry is worth passing to [`compressed`].
+pub(in crate::service) fn may_compress(rules: &RuleSettings, replica: &Handle, encoded: &Bytes) -> bool {
+    encoded.len() >= VALUE_BYTES_MIN && rules.compresses && replica.feature_level() >= COMPRESSION_LEVEL
+}
+
+/// Returns the entry to propose. It replaces `encoded`, and is no larger, so what the request is charged covers it.
+pub(in crate::service) async fn compressed(encoded: Bytes) -> Bytes {
+    let smaller = if encoded.len() <= INLINE_BYTES_MAX {
+        compress_entry(&encoded, VALUE_BYTES_MIN)
+    } else {
+        let encoded = encoded.clone();
+        // The task only fails while the runtime stops.
+        spawn_blocking(move || compress_entry(&encoded, VALUE_BYTES_MIN)).await.ok().flatten()
+    };
+    smaller.unwrap_or(encoded)
+}
