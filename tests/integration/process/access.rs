@@ -96,6 +96,7 @@ fn tenants_stay_apart_through_a_restart_a_snapshot_and_a_restore() {
         "--log-segment-bytes=256KiB",
         "--checkpoint-interval=100ms",
         "--bcrypt-cost=4",
+        "--compress-values=false",
     ];
     let flags =
         [&small_log[..], &["--audit-log=audit.log", "--audit-level=all", "--log-level=debug"]].concat();

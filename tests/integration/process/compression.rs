@@ -141,7 +141,7 @@ fn values_take_less_space_and_come_back_unchanged_from_everywhere() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_compressed_value_is_repaired() {
+fn flipped_bits_and_a_lost_file_of_compressed_values_are_repaired_at_the_same_size() {
     let mut cluster = Cluster::start_with(3, &[SHORT_LOG[2], "--value-memory=0"]);
     until_level(&cluster, 9);
     write(&cluster);
@@ -158,6 +158,19 @@ fn a_flipped_bit_in_a_compressed_value_is_repaired() {
     cluster.ready();
     check(&cluster.nodes[0]);
     assert!(fs::read(file).unwrap() == intact);
+
+    let node = &mut cluster.nodes[0];
+    node.stop();
+    fs::remove_file(file).unwrap();
+    node.start();
+    node.ready();
+    until("the file is written anew", || {
+        node.metric::<u64>("kuberaft_storage_repairs_total{kind=\"value_file\"}").filter(|count| *count > 0)
+    });
+    // It has fewer indexes than the one that was written a few values at a time.
+    let (rebuilt, lost) = (stored_bytes(node), intact.len() as u64);
+    assert!((lost - 8 * VALUES..=lost).contains(&rebuilt), "{rebuilt} bytes instead of {lost}");
+    check(node);
 }
 
 #[test]

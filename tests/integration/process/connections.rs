@@ -11,7 +11,7 @@ use kuberaft::tls::Wire;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::harness::{Authority, Cluster, Node, is_quick, report, runtime, until};
+use crate::harness::{Authority, Cluster, Node, is_quick, noise, report, runtime, until};
 
 /// Watches that are open at one time over each protocol.
 const BATCH: usize = 500;
@@ -104,7 +104,7 @@ fn a_response_that_the_node_aborts_is_logged() {
     let mut cluster = Cluster::start_with(1, &["--shutdown-timeout=1s"]);
     let node = &mut cluster.nodes[0];
     for key in 0..16 {
-        node.put(&key.to_string(), vec![7; 1 << 20]).unwrap();
+        node.put(&key.to_string(), noise(key, 1 << 20)).unwrap();
     }
     let mut paused = std::net::TcpStream::connect(node.client.address()).unwrap();
     paused.write_all(b"GET /v1/snapshot HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();

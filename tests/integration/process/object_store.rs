@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::archive::{newest_range, objects, start_archiver};
-use crate::harness::{Cluster, Folder, Port, Process, program, program_or_skip, until};
+use crate::harness::{Cluster, Folder, Port, Process, noise, program, program_or_skip, until};
 
 const BACKUPS: &str = "s3://backups/nightly";
 const SECRET: &str = "correct horse";
@@ -189,7 +189,7 @@ fn an_archive_outlasts_a_full_bucket_and_an_outage_and_never_restores_a_wrong_st
     node.put("a", "v").unwrap();
     archived(&store, 2);
     store.serve("2");
-    node.put("b", "v".repeat(5_000)).unwrap();
+    node.put("b", noise(0, 5_000)).unwrap();
     warned("cannot write to s3://backups/nightly");
     store.process.kill();
     node.put("c", "v").unwrap();

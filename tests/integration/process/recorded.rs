@@ -25,7 +25,7 @@ const RECORDED: [&str; 8] = [
     "0.1.0/level-7-three-nodes",
     "0.1.0/542dbfd-three-nodes",
     "0.1.1/63e98ed1-three-nodes",
-    "0.1.2/level-9-three-nodes",
+    "0.1.1/level-9-three-nodes",
 ];
 const ROOT: &str = "--user=root:root-sesame";
 

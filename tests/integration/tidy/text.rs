@@ -105,6 +105,8 @@ const RULES: &[Rule] = &[
         except: &[
             "/allocator.rs",
             "/cli/progress.rs",
+            // Scratch memory of the library, on which no result depends.
+            "/values/compression.rs",
             "/logging/filter.rs",
             "/compat/run.rs",
             "/storage/files.rs",

@@ -102,10 +102,10 @@ impl Proposals {
     fn advance(&mut self, id: ProposalId, stage: ProposalStage) -> Option<ProposalStage> {
         let waiting = self.waiting.get_mut(&id)?;
         if let ProposalStage::Forwarded(command) | ProposalStage::Appended(_, Some(command)) = &stage {
-            self.forwarded_bytes += command_bytes(&command);
+            self.forwarded_bytes += command_bytes(command);
         }
         if let ProposalStage::Forwarded(command) = &stage {
-            self.unanswered_bytes += command_bytes(&command);
+            self.unanswered_bytes += command_bytes(command);
         }
         let before = std::mem::replace(&mut waiting.stage, stage);
         self.leave(&before);
@@ -120,8 +120,8 @@ impl Proposals {
                     self.queue.remove(place).map_or(0, |queued| command_bytes(&queued.command));
             }
             ProposalStage::Forwarded(command) => {
-                self.forwarded_bytes -= command_bytes(&command);
-                self.unanswered_bytes -= command_bytes(&command);
+                self.forwarded_bytes -= command_bytes(command);
+                self.unanswered_bytes -= command_bytes(command);
             }
             ProposalStage::Appended(position, command) => {
                 self.appended.remove(position);

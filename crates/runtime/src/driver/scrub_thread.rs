@@ -10,9 +10,7 @@ use super::repair_thread::{Caretaker, ROUND_INTERVAL, locked};
 use super::shutdown::ReplicaFailure;
 use super::{unix_ms, value_cache};
 use crate::kv::Row;
-use crate::kv::internal::{
-    GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ValueError, ValueFault, scrub_rows, stored_bytes,
-};
+use crate::kv::internal::{GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ValueError, ValueFault, scrub_rows};
 use crate::storage::StorageError;
 use crate::storage::data_dir::internal::ScrubPlace;
 use crate::storage::files::Files;
@@ -94,8 +92,9 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
             if !(is_due || is_alarmed) || !self.care.has_directory() {
                 continue;
             }
+            // Compressed values count by their own size, here and in the pauses, because each is expanded to be verified.
             let state_bytes =
-                self.care.view().map_or(0, |view| stored_bytes(&view) + 2 * view.resident_bytes());
+                self.care.view().map_or(0, |view| view.size_bytes() + 2 * view.resident_bytes());
             let all_bytes = state_bytes + self.care.room.log_bytes.load(Ordering::Relaxed);
             let needed_rate = all_bytes.saturating_mul(2000) / interval_ms;
             self.rate = needed_rate.max(if is_alarmed { ALARMED_RATE } else { CALM_RATE });

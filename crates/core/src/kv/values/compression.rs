@@ -22,7 +22,7 @@ const SAVED_PART_MIN: usize = 8;
 /// More than this many are only needed for a moment, by threads that would otherwise each keep one.
 const CONTEXTS_KEPT: usize = 4;
 
-/// Making a context costs more than compressing a small value. No result depends on what a context has done before.
+/// Making a context asks the processor for its features, which is slow in a virtual machine. No result depends on what a context has done before.
 struct Contexts<C>(Mutex<Vec<C>>);
 
 static COMPRESSORS: Contexts<CCtx<'static>> = Contexts(Mutex::new(Vec::new()));

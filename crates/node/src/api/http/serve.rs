@@ -25,7 +25,7 @@ use tokio::time::{interval, sleep, timeout};
 use super::activity::{Activity, InProgress, ResponseBody};
 use super::buffers::{Buffers, Output, StallTimer};
 use super::executor::RequestExecutor;
-use super::gate::{Fragments, Gate, RequestLines, is_grpc, seal};
+use super::gate::{Fragments, Gate, GateResult, RequestLines, is_grpc, seal};
 use super::hangup::ClientSocket;
 use super::keepalive::{PingTimer, TcpKeepalive};
 use super::port::{PortAccess, PortListener};
@@ -38,7 +38,7 @@ use super::{ConnectionSettings, HttpSettings, resets};
 use crate::api::grpc::{Gateway, GrpcRoutes, MethodRoute};
 use crate::api::request::caller::ClientOrigin;
 use crate::api::request::operation::Operation;
-use crate::ledger::{PortConnections, Resource};
+use crate::ledger::{PortConnections, Resource, StreamCharge};
 use crate::service::Service;
 use crate::tls::{Acceptor, Idle, Watched};
 
@@ -286,6 +286,24 @@ impl CheckedRoutes {
         }
     }
 
+    /// Charges a request and passes it through the gate. It is a function of its own so that its copies of the request take no room
+    /// in the future of `answer`, which is allocated and copied for each request.
+    fn let_in(
+        &self,
+        request: Request<Incoming>,
+        origin: ClientOrigin,
+        has_fragment: bool,
+        in_progress: &InProgress,
+    ) -> (GateResult, Option<StreamCharge>) {
+        let (mut request, charge) = stream_memory::charge(in_progress.buffers(), request, in_progress.kind);
+        // The rest of a burst would go on allocating until the end of the turn.
+        let charge = origin.account.check_open().and(charge);
+        let (charge, refusal) =
+            charge.map_or_else(|refusal| (None, Some(refusal)), |charge| (Some(charge), None));
+        request.extensions_mut().insert(origin);
+        (self.gate.pass(request, has_fragment, refusal), charge)
+    }
+
     async fn answer(
         self: Arc<Self>,
         route: FoundRoute,
@@ -294,16 +312,11 @@ impl CheckedRoutes {
         has_fragment: bool,
         in_progress: InProgress,
     ) -> Result<Response<ResponseBody>, Infallible> {
-        // Here and not on arrival: of a burst on a new connection, the first request has authenticated by now.
-        let (mut request, charge) = stream_memory::charge(in_progress.buffers(), request, in_progress.kind);
-        // The rest of a burst would go on allocating until the end of the turn.
-        let charge = origin.account.check_open().and(charge);
-        let (charge, refusal) =
-            charge.map_or_else(|refusal| (None, Some(refusal)), |charge| (Some(charge), None));
         let output = if route.operation().sends_events { Output::Events } else { Output::Replies };
-        request.extensions_mut().insert(origin);
         let version = request.version();
-        let response = match self.gate.pass(request, has_fragment, refusal) {
+        // Here and not on arrival: of a burst on a new connection, the first request has authenticated by now.
+        let (passed, charge) = self.let_in(request, origin, has_fragment, &in_progress);
+        let response = match passed {
             Ok(request) => match route {
                 FoundRoute::Grpc(grpc, route) => grpc.respond(route, request).await,
                 FoundRoute::Http(route) => {

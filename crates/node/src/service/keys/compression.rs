@@ -4,6 +4,7 @@ use bytes::Bytes;
 use tokio::task::spawn_blocking;
 
 use crate::driver::Handle;
+use crate::kv::Submission;
 use crate::kv::internal::{COMPRESSION_LEVEL, compress_entry};
 use crate::service::RuleSettings;
 
@@ -27,4 +28,9 @@ pub(in crate::service) async fn compressed(encoded: Bytes) -> Bytes {
         spawn_blocking(move || compress_entry(&encoded, VALUE_BYTES_MIN)).await.ok().flatten()
     };
     smaller.unwrap_or(encoded)
+}
+
+/// The reverse of [`compressed`], for an entry that came before the cluster's level had risen. That may yet be undone by an election.
+pub(super) fn uncompressed(entry: &Bytes) -> Option<Bytes> {
+    Submission::decode(entry).ok().map(|submission| submission.encode())
 }

@@ -33,7 +33,7 @@ use crate::kv::{
 use crate::ledger::{Holder, Resource, Share};
 use crate::traffic::{RequestStage, scanned_rows};
 use crate::types::{Consistency, Revision};
-use compression::{compressed, may_compress};
+use compression::{compressed, may_compress, uncompressed};
 use history::check_retained;
 
 /// Operations that a transaction may have, as in etcd.
@@ -109,17 +109,14 @@ impl<'a> KeyOps<'a> {
         // What it was made of takes as much memory, and is dropped here unless it is forwarded.
         let forwarding = (self.0.following().follower())
             .map(|follower| Box::pin(self.0.following().forward(follower, permit, submission, deadline)));
-        let written = match forwarding {
-            Some(forwarding) => {
-                permit.trace.enter(RequestStage::Source);
-                forwarding.await
+        let written = if let Some(forwarding) = forwarding {
+            permit.trace.enter(RequestStage::Source);
+            forwarding.await
+        } else {
+            if self.0.handle().is_ok_and(|replica| may_compress(&self.0.rules, replica, &encoded)) {
+                encoded = Box::pin(compressed(encoded)).await;
             }
-            None => {
-                if self.0.handle().is_ok_and(|replica| may_compress(&self.0.rules, replica, &encoded)) {
-                    encoded = Box::pin(compressed(encoded)).await;
-                }
-                self.propose(permit, encoded.clone(), deadline).await
-            }
+            self.propose(permit, encoded.clone(), deadline).await
         };
         match written {
             Err(refusal) if refusal.is_denial() => Err(self.end_denied(permit, line, &encoded, refusal)),
@@ -285,7 +282,7 @@ impl<'a> KeyOps<'a> {
     pub(crate) async fn propose(
         self,
         permit: &Permit,
-        encoded: Bytes,
+        mut encoded: Bytes,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
         self.0.oversight.check_fit_to_write()?;
@@ -294,20 +291,23 @@ impl<'a> KeyOps<'a> {
                 "a member runs a version that accepts at most 3 MiB per request: upgrade all members first";
             return Err(RequestError::new(ErrorCode::ClusterVersion, detail));
         }
-        let (replica, needed) = (self.0.handle()?, Command::feature_level(&encoded));
+        let replica = self.0.handle()?;
         permit.trace.enter(RequestStage::Commit);
         let answer = loop {
             match replica.submit(permit.source(), encoded.clone(), left(deadline)?).await {
-                // The entry that raises the level is in this node's log, and is about to be committed.
-                Err(Refusal {
-                    reason: RefusalReason::ClusterVersion,
-                    outcome: WriteOutcome::NotApplied,
-                    ..
-                }) if matches!(needed, ACCESS_LEVEL | COMPRESSION_LEVEL)
-                    && replica.feature_level() >= needed =>
-                {
-                    Box::pin(sleep(Backoff::LEADER.first())).await;
-                }
+                // The entry that raises the level is in this node's log, but is not committed yet.
+                Err(
+                    refusal @ Refusal {
+                        reason: RefusalReason::ClusterVersion,
+                        outcome: WriteOutcome::NotApplied,
+                    },
+                ) => match Command::feature_level(&encoded) {
+                    COMPRESSION_LEVEL => encoded = uncompressed(&encoded).ok_or(refusal)?,
+                    ACCESS_LEVEL if replica.feature_level() >= ACCESS_LEVEL => {
+                        Box::pin(sleep(Backoff::LEADER.first())).await;
+                    }
+                    _ => return Err(refusal.into()),
+                },
                 Err(Refusal {
                     reason: RefusalReason::LeadershipLost | RefusalReason::NotHeard,
                     outcome: WriteOutcome::NotApplied,
@@ -407,10 +407,10 @@ impl<'a> KeyOps<'a> {
             return Ok((view.range(request)?, revision));
         }
         let request = request.clone();
-        Ok((
-            self.scan(permit, deadline, move |_| Some(view.loading(|view| view.range(&request)))).await???,
-            revision,
-        ))
+        // The box keeps the future of each brief read small.
+        let scan =
+            Box::pin(self.scan(permit, deadline, move |_| Some(view.loading(|view| view.range(&request)))));
+        Ok((scan.await???, revision))
     }
 
     /// Waits until this node holds all that was acknowledged before.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 
 use super::Contents;
-use super::values::{BlockItem, DIGEST_STUB, OFFSET_STUB, RowStub, STUB, large_row};
+use super::values::{BlockItem, COMPRESSED_STUB, DIGEST_STUB, OFFSET_STUB, RowStub, STUB, large_row};
 use crate::kv::internal::StateRecord;
 use crate::types::{LogIndex, Revision, RowRevision};
 
@@ -256,7 +256,9 @@ impl BlockReader {
     fn take_records(&mut self, mut rest: Bytes, take: &mut dyn FnMut(BlockItem)) -> Result<(), &'static str> {
         while !rest.is_empty() {
             let stored = match rest[0] {
-                STUB | OFFSET_STUB | DIGEST_STUB => BlockItem::Stub(RowStub::decode(&mut rest)?),
+                STUB | OFFSET_STUB | DIGEST_STUB | COMPRESSED_STUB => {
+                    BlockItem::Stub(RowStub::decode(&mut rest)?)
+                }
                 _ => BlockItem::Whole((self.decode)(&mut rest)?),
             };
             if matches!(&stored, BlockItem::Stub(stub) if stub.digest.is_none()) {

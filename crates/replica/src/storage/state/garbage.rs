@@ -121,10 +121,9 @@ impl Survey {
         let stored: usize = large.iter().map(|row| stored_len(row)).sum();
         let rows = self.rows.iter().map(|row| StateRecord::Row(row.clone()).size_bytes());
         let records: usize = rows.chain(self.others.iter().map(|(_, record)| record.size_bytes())).sum();
-        StateBytes {
-            values: stored as u64,
-            blocks: (records - values + large.len() * (RowStub::HEAD_BYTES + size_of::<u64>())) as u64,
-        }
+        let compressed = large.iter().filter(|row| stored_len(row) < row.value_len()).count();
+        let stubs = large.len() * (RowStub::HEAD_BYTES + size_of::<u64>()) + compressed * size_of::<u32>();
+        StateBytes { values: stored as u64, blocks: (records - values + stubs) as u64 }
     }
 
     /// Hands the records out again.

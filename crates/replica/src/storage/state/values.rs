@@ -7,7 +7,8 @@
 //! flushed before the checkpoint that records its length. What lies beyond that length was never committed, and is overwritten.
 //!
 //! Stub: 1 byte [`STUB`], or [`OFFSET_STUB`] and 8 offset in that file, or [`DIGEST_STUB`] and 8 digest of the row; 4 length,
-//! 4 CRC32C of the value, all little-endian; then the row's record with an empty value.
+//! 4 CRC32C of the value, all little-endian; then the row's record with an empty value. From format 9 on, [`COMPRESSED_STUB`] is a
+//! [`DIGEST_STUB`] with 4 length of the frame in front of the record.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use crc32c::crc32c;
 
 use super::database::reserve;
 use crate::kv::Row;
-use crate::kv::internal::{StateRecord, with_stored_value};
+use crate::kv::internal::{StateRecord, stored_len, with_stored_value};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 
@@ -26,6 +27,7 @@ pub(super) const VALUES: &str = "values";
 /// Values of at least this size go to the file. Readers do not depend on it.
 pub(super) const VALUE_BYTES_MIN: usize = crate::kv::internal::LARGE_VALUE_BYTES;
 /// The first bytes of stubs, which no record has.
+pub(super) const COMPRESSED_STUB: u8 = 0xfc;
 pub(super) const DIGEST_STUB: u8 = 0xfd;
 pub(super) const STUB: u8 = 0xfe;
 pub(super) const OFFSET_STUB: u8 = 0xff;
@@ -55,6 +57,9 @@ pub struct RowStub {
     pub(super) digest: Option<u64>,
     pub(super) length: u32,
     crc: u32,
+    /// What the value took in its file when this was written. Only the file's index counts for reading it. But if that is lost,
+    /// this says how much room the repair needs, and that it must compress the value again.
+    pub(super) stored_length: u32,
 }
 
 impl RowStub {
@@ -63,7 +68,8 @@ impl RowStub {
 
     /// The stub of `row`, whose value is at `offset`.
     pub(super) fn new(row: &Row, offset: u64) -> Self {
-        Self { offset: Some(offset), digest: None, ..Self::by_revision(row) }
+        let stub = Self::by_revision(row);
+        Self { offset: Some(offset), digest: None, stored_length: stub.length, ..stub }
     }
 
     /// Returns the stub of `row`, whose value is found by its revision.
@@ -78,6 +84,7 @@ impl RowStub {
             offset: None,
             length,
             crc: row.value_crc(),
+            stored_length: u32::try_from(stored_len(row)).unwrap_or(length),
             digest: Some(row.digest()),
         }
     }
@@ -107,21 +114,27 @@ impl RowStub {
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        out.put_u8(match (self.offset, self.digest) {
+        let kind = match (self.offset, self.digest) {
             (Some(_), _) => OFFSET_STUB,
+            (None, Some(_)) if self.stored_length < self.length => COMPRESSED_STUB,
             (None, Some(_)) => DIGEST_STUB,
             (None, None) => STUB,
-        });
+        };
+        out.put_u8(kind);
         out.extend(self.offset.or(self.digest).into_iter().flat_map(u64::to_le_bytes));
         out.put_u32_le(self.length);
         out.put_u32_le(self.crc);
+        if kind == COMPRESSED_STUB {
+            out.put_u32_le(self.stored_length);
+        }
         self.record.encode(out);
     }
 
     /// Takes one off `rest`, which begins with the kind of a stub.
     pub(super) fn decode(rest: &mut Bytes) -> Result<Self, &'static str> {
         let has_offset = rest.first() == Some(&OFFSET_STUB);
-        let has_digest = rest.first() == Some(&DIGEST_STUB);
+        let is_compressed = rest.first() == Some(&COMPRESSED_STUB);
+        let has_digest = is_compressed || rest.first() == Some(&DIGEST_STUB);
         if rest.len() < Self::HEAD_BYTES + if has_offset || has_digest { size_of::<u64>() } else { 0 } {
             return Err("a truncated stub");
         }
@@ -129,10 +142,18 @@ impl RowStub {
         let offset = has_offset.then(|| rest.get_u64_le());
         let digest = has_digest.then(|| rest.get_u64_le());
         let (length, crc) = (rest.get_u32_le(), rest.get_u32_le());
+        let stored_length = if is_compressed {
+            rest.try_get_u32_le()
+                .ok()
+                .filter(|stored| *stored < length)
+                .ok_or("a stub with a false length")?
+        } else {
+            length
+        };
         let record = StateRecord::decode(rest)?;
         match &record {
             StateRecord::Row(row) if !row.is_deletion() && row.value().is_empty() => {
-                Ok(Self { record, offset, digest, length, crc })
+                Ok(Self { record, offset, digest, length, crc, stored_length })
             }
             _ => Err("a stub for a record that has no value"),
         }

@@ -5,7 +5,7 @@ use crate::kv::access::Principal;
 use crate::kv::digest::mix;
 use crate::kv::follow::MirroredRevision;
 use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, stored_bytes, stored_len, whole_records};
-use crate::kv::{Command, Condition, IdempotencyKey, is_access_change};
+use crate::kv::{Command, Condition, IdempotencyKey, Row, is_access_change};
 use crate::raft::{Entry, Payload};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision, Term};
 use crate::wall_time::{WallTime, with_time};
@@ -55,7 +55,7 @@ fn the_state_is_that_of_the_plain_entry_and_only_takes_less_space() {
         );
         let rows = store.rows_by_revision();
         let found: Vec<_> =
-            rows.iter().filter(|row| stored_len(row) < row.value_len()).map(|row| row.key()).collect();
+            rows.iter().filter(|row| stored_len(row) < row.value_len()).map(Row::key).collect();
         assert_eq!(found, shrunk.iter().map(|key| key.as_bytes()).collect::<Vec<_>>());
 
         let mut bytes = Vec::new();

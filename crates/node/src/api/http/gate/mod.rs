@@ -38,6 +38,9 @@ pub(super) struct Gate {
     requests: RouteMetrics,
 }
 
+/// A request that may go on, or the response that refuses it.
+pub(super) type GateResult = Result<Request<Body>, Box<Response<Body>>>;
+
 impl Gate {
     pub(super) fn new(hosts: Vec<AllowedHost>, tls: Option<Acceptor>, requests: RouteMetrics) -> Self {
         Self { hosts, tls, requests }
@@ -50,7 +53,7 @@ impl Gate {
         request: Request<Body>,
         has_fragment: bool,
         refusal: Option<RequestError>,
-    ) -> Result<Request<Body>, Box<Response<Body>>> {
+    ) -> GateResult {
         let checked = if has_fragment { Err(fragment()) } else { self.check(&request) };
         let problem = match checked.map(|()| refusal.or_else(|| promises::check(&request).err())) {
             Ok(None) => return Ok(request),

@@ -103,8 +103,8 @@ impl<F: Files> ValueReader<F> {
             let lost =
                 || StorageError::damaged(&self.directory.path_of(number), "a value without a digest is lost");
             let (home, row) = self.directory.home(number).zip(stub.in_memory()).ok_or_else(lost)?;
-            // Only the index knew whether it was compressed. Its repair stores it as it is, which every format allows.
-            home.place(&row, NOWHERE..NOWHERE + u64::from(stub.length));
+            let row = compressed_stub(row, stub.stored_length as usize);
+            home.place(&row, NOWHERE..NOWHERE + u64::from(stub.stored_length));
             return Ok(Some(Located { stored: BlockItem::Whole(StateRecord::Row(row)), place: None }));
         }
         if place.is_none() {
