@@ -208,9 +208,7 @@ impl Episode<'_> {
         match (blight, random.below(8)) {
             (Blight::Values, _) => {
                 for number in (0..COLD_KEYS).filter(|number| number % cluster.machines.len() != node) {
-                    // A compressed value has this part as it is, too.
-                    let start = format!("cold value {number}~");
-                    machine.state.harm_values(|disk, _| disk.flip_within(start.as_bytes(), random));
+                    machine.state.flip_padded(&cold(number).1, random);
                 }
                 "cold values".into()
             }

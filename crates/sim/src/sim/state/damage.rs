@@ -43,6 +43,12 @@ impl SharedStateDisk {
         })
     }
 
+    /// Flips a bit of a value that is padded with `~`. Its text is in a frame as it is, too, and no flip there is harmless.
+    pub(in crate::sim) fn flip_padded(&self, value: &str, random: &mut Random) {
+        let text = &value[..=value.find('~').expect("it is padded")];
+        self.harm_values(|disk, _| disk.flip_within(text.as_bytes(), random));
+    }
+
     pub(in crate::sim) fn harm_values<T>(&self, harm: impl FnOnce(&mut SimDisk, &Path) -> T) -> T {
         harm(&mut self.disk().files.disk(), Path::new("values"))
     }

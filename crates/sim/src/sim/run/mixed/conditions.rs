@@ -357,8 +357,7 @@ impl MixedPhase<'_> {
         let (machine, truth, random) =
             (&self.cluster.machines[node], &mut self.truth[node], &mut *self.random);
         truth.has_damage = true;
-        let mut flip =
-            |number| machine.state.harm_values(|disk, _| disk.flip_within(cold(number).1.as_bytes(), random));
+        let mut flip = |number| machine.state.flip_padded(&cold(number).1, random);
         match trouble {
             Trouble::ColdValues { is_known } => {
                 (1..COLD_KEYS).for_each(flip);
