@@ -1,4 +1,8 @@
 //! Settles which of two clusters is the primary, once neither follows the other.
+//!
+//! After a forced promotion, whichever cluster first reaches the other through its `--follow` has the old primary fenced. A refused
+//! login shows that a cluster is running there, and is reported. Any other failure to connect, also of the TLS handshake, counts as
+//! a primary that is still away.
 
 use super::extras::FollowExtras;
 use super::fence::fence_id;

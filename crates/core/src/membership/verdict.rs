@@ -10,6 +10,14 @@
 //! | has committed entries that the cluster has lost | the leader lacks them, or a majority has committed others | stop |
 //!
 //! No verdict deletes data. A cluster that merely responds at this node's addresses proves nothing.
+//!
+//! Only a witness can show that a directory went back, so these cases go unnoticed:
+//!
+//! - All directories went back, or the majority that did reaches no member that knows the newer entries to be committed. After a
+//!   restart of all members, nobody may know that of the last entries.
+//! - That majority has trimmed its log past a member's last commit before the member returns, which then takes a snapshot. If the
+//!   majority has reused the same terms instead, the member may serve its own state until the state digests stop it.
+//! - A VM is resumed with its memory, so its process asks nobody. It is replaced only if its leader notices the loss.
 
 use std::collections::BTreeMap;
 

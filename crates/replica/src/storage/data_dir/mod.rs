@@ -17,6 +17,10 @@
 //! <data-dir>/unfinished-*  a restore or a recovery is running, or was killed: see `unfinished.rs`
 //! ```
 //!
+//! Some files hold no data, and are ignored or written anew if they are damaged: `lock`, `ballast`, `wal/ready`, `wal/newest-*`,
+//! `notes`, `repairs`, `scrub` and `contacts`. Losing `repairs` resets the daily limits on repairs, and a directory forgets that it
+//! is a copy.
+//!
 //! # Joining a cluster, and a crash in between
 //! The log is made first, whole, with the cluster's id in it; then the id is recorded. A log without a recorded
 //! id is that crash, and opening records the id. (Or sled lost its end: then the log holds all, or begins above
