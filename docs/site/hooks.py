@@ -34,6 +34,8 @@ REDIRECTS = {
     "docs/measured/page.md": "docs/measured/web-ui.md",
 }
 STUB = "# Moved\n"
+# Alerts and findings link to these stubs. Each has one link, to the section that is its runbook.
+RUNBOOKS = "docs/runbooks/*.md"
 # Sections that left a page which still exists: by page and old anchor, the new address relative to docs/.
 MOVED = {
     "docs/etcd.md": {
@@ -95,6 +97,8 @@ MOVED = {
         "the-rust-api": "releases.md#the-rust-api",
         "the-rust-client": "rust-client.md#other-import-paths",
         "recording-a-release": "releases.md#recording-a-release",
+        "from-any-010": "early-releases.md#from-any-010",
+        "formats": "compatibility.md#which-version-you-have",
     },
     "docs/capacity.md": {
         "members": "sizing.md#members",
@@ -118,7 +122,10 @@ MOVED = {
         "forwarded-requests": "live-migration.md#2-move-the-clients",
         "the-promotion": "live-migration.md#3-promote",
     },
+    "docs/recovery.md": {"recovering-from-a-script": "cli.md#the-report-of-recover"},
+    "docs/repair.md": {"guards": "repair.md#a-repair-is-blocked"},
     "docs/simulator.md": {"a-follower": "simulator.md#a-secondary", "results": "simulator.md#regular-runs"},
+    "docs/web-ui.md": {"development": "testing.md#the-web-ui"},
     "docs/tls.md": {"upgrading-members-that-know-no-comments": "early-releases.md#comments-in-the-peer-secret-file"},
 }
 REPOSITORY = "https://github.com/kuberaft/kuberaft/blob/main/"
@@ -137,6 +144,16 @@ def resolve(page, target):
 
 def read(page):
     return (ROOT / page).read_text(encoding="utf-8")
+
+
+def redirects():
+    """Returns the new page and anchor for each removed page and each stub of a runbook. The anchor is empty, or begins with `#`."""
+    found = {old: (new, "") for old, new in REDIRECTS.items()}
+    for path in ROOT.glob(RUNBOOKS):
+        stub = path.relative_to(ROOT).as_posix()
+        [(target, anchor)] = [link for link in LINK.findall(read(stub)) if link[0]]
+        found[stub] = (resolve(stub, target), anchor)
+    return found
 
 
 def listed(page, text):
@@ -159,7 +176,8 @@ def site_file(path, config):
 
 def on_files(files, config):
     paths = sorted(path.relative_to(ROOT).as_posix() for pattern in PUBLISHED for path in ROOT.glob(pattern))
-    paths = [path for path in paths if path not in REDIRECTS]
+    redirected = redirects()
+    paths = [path for path in paths if path not in redirected]
     check_clicks({path for path in paths if path.endswith(".md")})
     of_theme = [file for file in files if file.src_dir != config.docs_dir]
     return Files(of_theme + [site_file(path, config) for path in paths])
@@ -186,8 +204,10 @@ def check_redirects(config):
         path = Path(site_file(page, config).abs_dest_path)
         return path.read_text(encoding="utf-8") if path.exists() else ""
 
-    for old, new in REDIRECTS.items():
-        url = re.search(r'content="0; url=([^"]+)"', built(old))
+    for old, (new, anchor) in redirects().items():
+        if anchor and f' id="{anchor[1:]}"' not in built(new):
+            log.warning(f"{old} leads to {new}{anchor}, which does not exist")
+        url = re.search(r'content="0; url=([^"#]+)', built(old))
         if not url or posixpath.normpath(site_file(old, config).url + url[1]) != site_file(new, config).url.rstrip("/"):
             log.warning(f"the site has no redirect from {old} to {new}")
     for page, sections in MOVED.items():
@@ -201,15 +221,17 @@ def check_redirects(config):
 
 def write_redirects(config):
     """Writes a redirect at the address of each removed page."""
-    for old, new in REDIRECTS.items():
-        if (ROOT / old).exists() and not read(old).startswith(STUB) or not (ROOT / new).exists():
+    for old, (new, anchor) in redirects().items():
+        is_still_a_page = old in REDIRECTS and (ROOT / old).exists() and not read(old).startswith(STUB)
+        if is_still_a_page or not (ROOT / new).exists():
             log.warning(f"cannot redirect {old} to {new}: the first must be gone or a stub, and the second must exist")
             continue
         source = site_file(old, config)
-        url = site_file(new, config).url_relative_to(source)
+        url = site_file(new, config).url_relative_to(source) + anchor
         html = f'<!doctype html><meta http-equiv="refresh" content="0; url={url}"><title>Moved</title><a href="{url}">Moved</a>\n'
-        # Unlike the refresh, a script keeps the anchor.
-        html += f"<script>location.replace({json.dumps(url)} + location.hash)</script>\n"
+        if not anchor:
+            # Unlike the refresh, a script keeps the reader's anchor.
+            html += f"<script>location.replace({json.dumps(url)} + location.hash)</script>\n"
         write_file(html.encode(), source.abs_dest_path)
 
 
@@ -235,6 +257,7 @@ def separate_lists(markdown):
 
 def on_page_markdown(markdown, page, files, **_):
     here = page.file.src_uri
+    redirected = redirects()
 
     def link(found):
         path = found[1] and resolve(here, found[1])
@@ -242,9 +265,9 @@ def on_page_markdown(markdown, page, files, **_):
             return found[0]
         if not (ROOT / path).exists():
             log.warning(f"{here} links to {path}, which does not exist")
-        path = REDIRECTS.get(path, path)
+        path, anchor = redirected.get(path, (path, ""))
         target = posixpath.relpath(path, posixpath.dirname(here) or ".") if path in files.src_uris else REPOSITORY + path
-        return f"]({target}{found[2] or ''})"
+        return f"]({target}{found[2] or anchor})"
 
     # What a block of commands needs is a comment on GitHub, and a caption here.
     markdown = re.sub(r"<!-- needs: (.+) -->\n(?= *```)", r"*Needs \1.*\n\n", markdown)

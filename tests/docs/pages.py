@@ -1,7 +1,6 @@
 """The commands that a page of the documentation prints, in their order."""
 
 import collections
-import glob
 import itertools
 import os
 import re
@@ -32,11 +31,10 @@ def read(page):
 
 
 def task_pages():
-    """The README, the pages that the index lists under an operator's tasks, and the runbooks."""
+    """The README, and the pages that the index lists under an operator's tasks."""
     shelves = dict(shelf.split("\n", 1) for shelf in read("docs/README.md").split("\n## ")[1:])
     listed = re.findall(r"\]\(([^)#]+\.md)", "".join(shelves[task] for task in TASKS))
-    runbooks = sorted(glob.glob("docs/runbooks/*.md", root_dir=ROOT))
-    return list(dict.fromkeys(["README.md", *(os.path.normpath(f"docs/{page}") for page in listed), *runbooks]))
+    return list(dict.fromkeys(["README.md", *(os.path.normpath(f"docs/{page}") for page in listed)]))
 
 
 def shell_blocks(page: str) -> Iterator[tuple[str, str]]:
