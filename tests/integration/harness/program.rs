@@ -18,6 +18,13 @@ pub(crate) fn program(wrapper: &[String], directory: &Path) -> Command {
     command
 }
 
+/// Whether no thread of a process can run. The state follows the name, which is in parentheses.
+fn has_stopped(id: Pid) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", id.as_raw_nonzero())).into_iter().flatten();
+    let mut stats = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    stats.all(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['T', 't', 'Z', 'X'])))
+}
+
 /// Runs a command of the program to its end.
 pub(crate) fn run(directory: &Path, arguments: &[&str]) -> Output {
     program(&[], directory).args(arguments).output().unwrap()
@@ -67,6 +74,10 @@ impl Process {
     pub(crate) fn signal(&self, signal: Signal) {
         let id = i32::try_from(self.id()).ok().and_then(Pid::from_raw).unwrap();
         kill_process(id, signal).unwrap();
+        if signal == Signal::STOP {
+            // The kernel wakes one thread, which then stops the others. On a busy machine they go on serving until it has run.
+            super::until("the process has stopped", || has_stopped(id).then_some(()));
+        }
     }
 
     /// How it ended, if it has since the last call.
