@@ -103,7 +103,7 @@ describe('learn', () => {
     await close(page);
   });
 
-  test('each lesson has its own address and about 20 steps, and all messages on request', async () => {
+  test('each lesson has its own address and about 20 steps, no sentence twice, and all messages on request', async () => {
     const page = await open(url, 'learn');
     const steps = page.locator('.transcript button');
     for (const { name, about } of scenarios) {
@@ -111,6 +111,8 @@ describe('learn', () => {
       await page.getByText(about).waitFor();
       const count = await steps.count();
       assert.ok(count >= 14 && count <= 25, `${name} has ${count} steps`);
+      const sentences = await page.locator('.transcript :is(button, p)').allTextContents();
+      assert.deepEqual(sentences.filter((sentence, at) => sentences.indexOf(sentence) < at), [], `${name} repeats itself`);
     }
     await page.getByLabel('Show every message').click();
     await steps.nth(50).waitFor();

@@ -16,17 +16,20 @@ export const COURSE: Record<string, Topic[]> = {
 /** A story of this length is shown whole. */
 const STEPS_WANTED = 20;
 
-/** Keeps the plot, and one step on each of `topics` in each stretch between two of its steps. */
+/** Keeps the plot, and one step on each of `topics` in each stretch between two of its steps, unless it has been told before. */
 export function abridged(story: Story, topics: Topic[]): Story {
   if (story.steps.length <= STEPS_WANTED) return story;
   const chosen = new Map<string, Step>();
+  const told = new Set<string>();
   let stretch = 0;
   for (const step of story.steps) {
     if (step.topic === 'plot') stretch += 1;
-    else if (!step.topic || !topics.includes(step.topic)) continue;
+    else if (!step.topic || !topics.includes(step.topic) || told.has(step.sentence)) continue;
     const place = `${stretch} ${step.chapter} ${step.topic}`;
     // Of several candidacies, the last one shows how far the terms have risen.
-    if (!chosen.has(place) || step.topic === 'candidacy') chosen.set(place, step);
+    if (chosen.has(place) && step.topic !== 'candidacy') continue;
+    chosen.set(place, step);
+    told.add(step.sentence);
   }
   const kept = new Set(chosen.values());
   const steps: Step[] = [];

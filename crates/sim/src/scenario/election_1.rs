@@ -47,6 +47,16 @@ fn pre_votes(stage: &Stage, mark: usize, node: usize) -> usize {
     stage.count(mark, asked) / (NODES - 1)
 }
 
+/// Checks all nodes in one sentence. `judge` returns whether it holds for a node, and the evidence.
+fn check_each_node(
+    stage: &mut Stage,
+    expected: &str,
+    judge: impl Fn(&Stage, usize) -> (bool, String),
+) -> StoryResult {
+    let (holds, found): (Vec<_>, Vec<_>) = (0..NODES).map(|node| judge(stage, node)).unzip();
+    stage.check(expected, !holds.contains(&false), &found.join("; "))
+}
+
 fn split_vote(stage: &mut Stage) -> StoryResult {
     stage.begin("Without PreVote: a split vote", |setup| setup.raft.pre_vote = false);
     for node in 0..NODES {
@@ -80,12 +90,11 @@ fn cut_off(stage: &mut Stage) -> StoryResult {
         }
     });
     stage.run_for(2500);
-    for (node, before) in before.into_iter().enumerate() {
+    check_each_node(stage, "each failed election raises the term", |stage, node| {
         let (term, count) = (stage.term(node), elections(stage, mark, node));
-        let found = format!("{count} elections, {}'s term went from {before} to {term}", name(node));
-        let holds = count >= 3 && term.0 == before.0 + count as u64;
-        stage.check("each failed election raises the term", holds, &found)?;
-    }
+        let found = format!("{} went from {} to {term} in {count} elections", name(node), before[node]);
+        (count >= 3 && term.0 == before[node].0 + count as u64, found)
+    })?;
     let leads = (0..NODES).filter(|node| stage.role(*node) == Some(RoleName::Leader)).collect::<Vec<_>>();
     stage.check("nobody leads", leads.is_empty(), &format!("leaders: {}", names(&leads)))
 }
@@ -101,9 +110,9 @@ fn come_back(stage: &mut Stage) -> StoryResult {
 }
 
 /// Cuts off a follower and returns it.
-fn cut_follower(stage: &mut Stage, leader: usize) -> usize {
+fn cut_follower(stage: &mut Stage, leader: usize, setting: &str) -> usize {
     let alone = (leader + 1) % NODES;
-    let what = format!("{} is cut off for two seconds", name(alone));
+    let what = format!("{setting}, {} is cut off for two seconds", name(alone));
     stage.act(&what, |cluster| cluster.network.split(|node| node == alone));
     stage.run_for(2000);
     alone
@@ -113,7 +122,7 @@ fn disturb(stage: &mut Stage) -> StoryResult {
     stage.section("Without PreVote: an isolated node returns");
     let leader = stage.lead(1000)?;
     let term = stage.term(leader);
-    let alone = cut_follower(stage, leader);
+    let alone = cut_follower(stage, leader, "without PreVote");
     let risen = stage.term(alone);
     let found = format!(
         "{} still leads term {}, while {} is at term {risen}",
@@ -140,18 +149,18 @@ fn disturb(stage: &mut Stage) -> StoryResult {
 
 fn with_pre_vote(stage: &mut Stage) -> StoryResult {
     stage.begin("With PreVote: no majority is reachable", |_| ());
-    stage.act("all links are cut", |cluster| {
+    stage.act("a new cluster starts with PreVote, and with all links cut", |cluster| {
         for node in 0..NODES {
             cluster.network.split(|other| other == node);
         }
     });
     stage.run_for(2500);
-    for node in 0..NODES {
+    check_each_node(stage, "the term stays 1", |stage, node| {
         let (term, count) = (stage.term(node), pre_votes(stage, 0, node));
         let found = format!("{} asked {count} times, and is at term {term}", name(node));
-        stage.check("the term stays 1", count >= 3 && term == Term(1), &found)?;
-    }
-    stage.act("all links are restored", |cluster| cluster.network.mend());
+        (count >= 3 && term == Term(1), found)
+    })?;
+    stage.act("the nodes can reach each other again", |cluster| cluster.network.mend());
     let leader = stage.lead(10_000)?;
     let term = stage.term(leader);
     let found = format!("{} leads term {term}", name(leader));
@@ -164,12 +173,12 @@ fn stay_quiet(stage: &mut Stage) -> StoryResult {
     let leader = stage.lead(1000)?;
     let term = stage.term(leader);
     let mark = stage.past.len();
-    let alone = cut_follower(stage, leader);
+    let alone = cut_follower(stage, leader, "with PreVote");
     let count = pre_votes(stage, mark, alone);
     let found = format!("{} asked {count} times, and is at term {}", name(alone), stage.term(alone));
     stage.check("its term does not rise", count >= 3 && stage.term(alone) == term, &found)?;
     let mark = stage.past.len();
-    stage.act(&format!("{}'s links are restored", name(alone)), |cluster| cluster.network.mend());
+    stage.act(&format!("{} is reconnected", name(alone)), |cluster| cluster.network.mend());
     let again = stage.lead(2000)?;
     stage.run_for(1000);
     let changes = elections(stage, mark, 0) + elections(stage, mark, 1) + elections(stage, mark, 2);

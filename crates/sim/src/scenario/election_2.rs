@@ -29,13 +29,14 @@ fn check_majority(stage: &mut Stage, leader: usize) -> StoryResult {
     let term = stage.term(leader);
     let voters = stage.narrator.voters(leader, term);
     let found = format!("{} leads term {term} with the votes of {}", name(leader), names(&voters));
-    stage.check("the leader has a majority of votes", voters.len() * 2 > NODES, &found)?;
+    let expected = format!("the leader of term {term} has a majority of votes");
+    stage.check(&expected, voters.len() * 2 > NODES, &found)?;
     let winners = stage.count(0, |happening| {
         matches!(happening, Happening::Observed { observation: Observation::ElectionWon { term: won }, .. }
             if *won == term)
     });
     let found = format!("{winners} in term {term}");
-    stage.check("a term has only one leader", winners == 1, &found)
+    stage.check(&format!("term {term} has only one leader"), winners == 1, &found)
 }
 
 fn refuse_the_laggard(stage: &mut Stage, leader: usize) -> StoryResult {

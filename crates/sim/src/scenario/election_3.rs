@@ -26,11 +26,13 @@ fn play(stage: &mut Stage) -> StoryResult {
 }
 
 fn two_rounds(stage: &mut Stage) -> StoryResult {
-    stage.section("Two rounds of heartbeats");
+    stage.section("Heartbeats");
     let before = stage.narrator.beats;
     stage.narrator.tells_heartbeats = true;
-    stage.run_for(130);
+    stage.run_for(65);
+    // The second round is only counted: it would be told in the same words.
     stage.narrator.tells_heartbeats = false;
+    stage.run_for(65);
     let Beats { sent, arrived, .. } = since(stage.narrator.beats, before);
     let found = format!("{sent} sent, {arrived} arrived");
     stage.check("each follower gets a heartbeat every 60 ms", arrived >= 4, &found)

@@ -22,7 +22,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> StoryResult {
-    let (leader, index) = write_alone(stage, "both followers are down", |cluster, leader| {
+    let (leader, index) = write_alone(stage, "both followers are down", "1", |cluster, leader| {
         for node in (0..NODES).filter(|node| *node != leader) {
             cluster.crash(node, Crash::PowerLost, "the scenario says so");
         }
@@ -31,7 +31,7 @@ fn play(stage: &mut Stage) -> StoryResult {
     entry_survives(stage, leader, index)?;
     stage.check_rules()?;
     let (leader, index) =
-        write_alone(stage, "the leader is cut off from the other two", |cluster, leader| {
+        write_alone(stage, "the leader is cut off from the other two", "2", |cluster, leader| {
             cluster.network.split(|node| node == leader);
         })?;
     replaced(stage, leader, index)
@@ -41,6 +41,7 @@ fn play(stage: &mut Stage) -> StoryResult {
 fn write_alone(
     stage: &mut Stage,
     what: &str,
+    value: &str,
     take_away: fn(&mut Cluster, usize),
 ) -> StoryResult<(usize, LogIndex)> {
     let leader = stage.begin_led()?;
@@ -49,16 +50,17 @@ fn write_alone(
     let mark = stage.past.len();
     let index = stage.last(leader).next();
     stage.act(what, |cluster| take_away(cluster, leader));
-    write(stage, leader, "1");
+    write(stage, leader, value);
     stage.run_for(100);
     let holders = stage.narrator.holders(leader, stage.term(leader), index);
     let found = format!("{} of {NODES}", holders.len());
-    stage.check(&format!("entry {index} is on the leader's disk only"), holders == [leader], &found)?;
+    stage.check(&format!("x = {value} is on the leader's disk only"), holders == [leader], &found)?;
     let committed = stage
         .count(mark, |happening| matches!(happening, Happening::Committed { index: at, .. } if *at >= index));
     let found = format!("{} knows entries up to {} as committed", name(leader), stage.commit(leader));
     let holds = committed == 0 && stage.applied(leader) < index && !answered(stage);
-    stage.check("without a majority there is no commit, apply or reply", holds, &found)?;
+    let expected = format!("without a majority, x = {value} is not committed, applied or acknowledged");
+    stage.check(&expected, holds, &found)?;
     Ok((leader, index))
 }
 
@@ -151,11 +153,7 @@ fn replaced(stage: &mut Stage, leader: usize, index: LogIndex) -> StoryResult {
     stage.check(&expected, stage.find(mark, dropped).is_some(), found)?;
     let told = refusal(stage);
     let found = told.as_ref().map_or("no refusal".to_owned(), ToString::to_string);
-    stage.check(
-        "the client learns that its write was not applied",
-        told == Some(Ending::NotApplied),
-        &found,
-    )?;
+    stage.check("the write fails with a definite outcome", told == Some(Ending::NotApplied), &found)?;
     stage.lead(2000)?;
     let absent = (0..NODES).all(|node| stage.cluster.value(node, b"x").is_none());
     let found = if absent { "x is not there" } else { "x is there" };

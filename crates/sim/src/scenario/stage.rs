@@ -93,6 +93,7 @@ impl Stage {
 
     /// Begins on a new cluster with an election, told in one sentence.
     pub(super) fn begin_led(&mut self) -> StoryResult<usize> {
+        let setting = if self.sections == 0 { "" } else { "in a new cluster, " };
         let details = std::mem::replace(&mut self.details, Details::All);
         self.begin("A leader is elected", |_| ());
         let leader = self.lead(10_000)?;
@@ -100,7 +101,7 @@ impl Stage {
         let term = self.term(leader);
         let voters = self.narrator.voters(leader, term);
         self.summarize(format!(
-            "{} is elected leader of term {term} with the votes of {}",
+            "{setting}{} is elected leader of term {term} with the votes of {}",
             name(leader),
             names(&voters)
         ));
