@@ -42,6 +42,8 @@ pub(super) struct Narrator {
     now: Instant,
     /// Votes that have reached a candidate, its own among them.
     votes: BTreeMap<(usize, Term), BTreeSet<usize>>,
+    /// Pre-votes that have reached a node since it last asked for them, its own among them.
+    pre_votes: BTreeMap<usize, BTreeSet<usize>>,
     /// What each node's disk holds.
     durable: BTreeMap<usize, LogIndex>,
     /// What a leader knows a follower to hold: by leader, term, follower.
@@ -123,6 +125,11 @@ impl Narrator {
     /// Who voted for a candidate, as far as it knows.
     pub(super) fn voters(&self, candidate: usize, term: Term) -> Vec<usize> {
         self.votes.get(&(candidate, term)).into_iter().flatten().copied().collect()
+    }
+
+    /// Returns the nodes that have granted a pre-candidate a pre-vote, as far as it knows.
+    pub(super) fn pre_voters(&self, node: usize) -> Vec<usize> {
+        self.pre_votes.get(&node).into_iter().flatten().copied().collect()
     }
 
     fn push(
@@ -214,6 +221,9 @@ impl Narrator {
         if let Message::Promise(Promise::Appended { term, match_index, .. }) = message {
             self.promised.insert(from, (*term, *match_index));
         }
+        if let Message::Signal(Signal::PreVote(_)) = message {
+            self.pre_votes.insert(from, BTreeSet::from([from]));
+        }
         if is_heartbeat {
             if let Message::Signal(Signal::Append(_)) = message {
                 self.beats.sent += 1;
@@ -276,6 +286,11 @@ impl Narrator {
                 self.beats.arrived += u64::from(append.entries.is_empty());
             }
             Message::Signal(Signal::RoundEcho { .. }) => self.beats.answered += 1,
+            Message::Signal(Signal::PreVoteGranted { term })
+                if self.roles.get(&to).is_some_and(|(_, own)| own.next() == *term) =>
+            {
+                self.pre_votes.entry(to).or_default().insert(from);
+            }
             Message::Promise(Promise::Appended { term, match_index, .. }) => {
                 self.beats.answered += u64::from(is_heartbeat);
                 let known = self.acknowledged.entry((to, *term, from)).or_default();

@@ -8,7 +8,7 @@ use super::cluster::Cluster;
 use crate::kv::Txn;
 use crate::raft::internal::role_deadline;
 use crate::replica::internal::set_pre_vote;
-use crate::types::{Condition, Instant};
+use crate::types::{Condition, Instant, LogIndex, NodeId, Term};
 
 /// A message between two nodes that has not arrived yet.
 pub(crate) struct InFlight {
@@ -41,6 +41,22 @@ impl Cluster {
         let machine = &self.machines[node];
         let process = machine.process.as_ref().filter(|process| process.runs)?;
         Some(machine.clock.when(role_deadline(process.raft())))
+    }
+
+    /// Returns each follower with its match index, or nothing unless `node` leads.
+    pub(crate) fn match_indexes(&self, node: usize) -> Vec<(usize, LogIndex)> {
+        let machine = &self.machines[node];
+        let Some(process) = machine.process.as_ref().filter(|process| process.runs) else {
+            return Vec::new();
+        };
+        let peers = process.raft().peers(machine.clock.local(self.now));
+        peers.iter().map(|peer| (Self::index_of(peer.id), peer.match_index)).collect()
+    }
+
+    /// Returns the vote in `term` that a running node has flushed.
+    pub(crate) fn durable_vote(&mut self, node: usize, term: Term) -> Option<NodeId> {
+        let kept = self.machines[node].process.as_mut()?.log.wal().durable_hard_state();
+        kept.voted_for.filter(|_| kept.term == term)
     }
 
     /// As [`Cluster::time_out`], but past any earlier deadline, such as that of a write.

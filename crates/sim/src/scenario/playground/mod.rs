@@ -3,20 +3,26 @@
 //! The simulator is deterministic, so a node keeps nothing between requests. Each replays a [script](script) from its start
 //! and returns a [recording](recording), in which the web UI moves back and forth by itself.
 
+mod fields;
 mod recording;
 mod script;
+mod shortcuts;
 #[cfg(test)]
 mod tests;
+
+use std::ops::Range;
 
 use super::narrator::{Draft, Narrator, name};
 use super::stage::new_cluster;
 use super::story::StepKind;
 use crate::plant::Planted;
+use crate::raft::RoleName;
 use crate::sim::cluster::Cluster;
 use crate::sim::disk::Crash;
 use crate::sim::trace::Happening;
 use crate::types::Instant;
-use recording::{EventWeight, MessageFlight, NodeTracks, Recording, ShownNode, ToldEvent};
+use fields::fields_of;
+use recording::{EventWeight, MessageFlight, NodeTracks, Recording, ShownElection, ShownNode, ToldEvent};
 pub use script::PlaygroundScript;
 use script::{LearnerAction, RUN_MICROS_MAX};
 
@@ -38,7 +44,7 @@ impl PlaygroundScript {
         let played = self
             .actions
             .iter()
-            .try_for_each(|(at, action)| playground.run_to(*at).map(|()| playground.act(action)));
+            .try_for_each(|(at, action)| playground.run_to(*at).and_then(|()| playground.act(action)));
         let failure = played.and_then(|()| playground.run_to(self.until)).err();
         let until = playground.now();
         let limit = if failure.is_some() { until } else { RUN_MICROS_MAX };
@@ -103,6 +109,15 @@ impl Playground {
         self.cluster.now().0 - self.origin
     }
 
+    fn nodes(&self) -> Range<usize> {
+        0..self.recording.nodes.len()
+    }
+
+    /// Whether a node is running or starting.
+    fn is_up(&self, node: usize) -> bool {
+        self.cluster.applied(node).is_some()
+    }
+
     fn run_to(&mut self, at: u64) -> Result<(), String> {
         let until = Instant(self.origin + at);
         loop {
@@ -125,13 +140,17 @@ impl Playground {
     }
 
     /// An action that makes no sense at its time has no effect. A link may have been edited, or come from another version.
-    fn act(&mut self, action: &LearnerAction) {
+    fn act(&mut self, action: &LearnerAction) -> Result<(), String> {
         let cluster = &mut self.cluster;
         let text = match *action {
             LearnerAction::Write { node, ref value } => {
                 cluster.put_as_new_client(node, "x", value);
-                return self.observe();
+                self.observe();
+                return Ok(());
             }
+            LearnerAction::SplitVote => return self.split_vote(),
+            LearnerAction::Partition => self.partition(),
+            LearnerAction::Heal => self.heal(),
             LearnerAction::Stop(node) if cluster.applied(node).is_some() => {
                 cluster.crash(node, Crash::PowerLost, "the learner stops it");
                 format!("you stop {}, which keeps only what is on its disk", name(node))
@@ -168,22 +187,25 @@ impl Playground {
         self.tell(EventWeight::Action, text);
         self.record_settings();
         self.observe();
+        Ok(())
     }
 
     fn set_links(&mut self, node: usize, other: Option<usize>, is_cut: bool) -> String {
-        for peer in (0..self.recording.nodes.len())
-            .filter(|peer| *peer != node && other.is_none_or(|other| other == *peer))
-        {
-            for (from, to) in [(node, peer), (peer, node)] {
-                self.cluster.network.set_cut(from, to, is_cut);
-                // They would be lost on arrival, and look as if they had got through.
-                self.lose(|message| is_cut && (message.from, message.to) == (from + 1, to + 1));
-            }
+        for peer in self.nodes().filter(|peer| *peer != node && other.is_none_or(|other| other == *peer)) {
+            self.set_link(node, peer, is_cut);
         }
         let verb = if is_cut { "cut" } else { "restore" };
         match other {
             Some(other) => format!("you {verb} the link between {} and {}", name(node), name(other)),
             None => format!("you {verb} all links of {}", name(node)),
+        }
+    }
+
+    fn set_link(&mut self, node: usize, peer: usize, is_cut: bool) {
+        for (from, to) in [(node, peer), (peer, node)] {
+            self.cluster.network.set_cut(from, to, is_cut);
+            // They would be lost on arrival, and look as if they had got through.
+            self.lose(|message| is_cut && (message.from, message.to) == (from + 1, to + 1));
         }
     }
 
@@ -211,7 +233,7 @@ impl Playground {
     fn observe(&mut self) {
         let happened = self.cluster.trace.take();
         let drafts = self.narrator.tell(&happened, &self.cluster.trace);
-        self.record_messages(&drafts);
+        self.record_messages(&drafts, &happened);
         for draft in drafts {
             self.tell(weight_of(&draft), draft.text);
         }
@@ -221,27 +243,51 @@ impl Playground {
         {
             self.record_logs();
         }
-        let now = self.now();
-        for (node, tracks) in self.recording.nodes.iter_mut().enumerate() {
-            let state = match self.cluster.status(node) {
-                Some(status) => ShownNode {
-                    role: status.role.as_str(),
-                    term: status.term.0,
-                    commit: status.commit_index.0,
-                },
-                None => ShownNode {
-                    role: if self.cluster.applied(node).is_some() { "starting" } else { "down" },
-                    ..tracks.state.last().copied().unwrap_or_default()
-                },
-            };
-            tracks.state.set(now, state);
-            tracks.timer.set(now, self.cluster.timer(node).map(|at| at.0.saturating_sub(self.origin)));
+        for node in self.nodes() {
+            self.record_node(node);
         }
     }
 
-    fn record_messages(&mut self, drafts: &[Draft]) {
+    fn record_node(&mut self, node: usize) {
         let now = self.now();
-        for sent in drafts.iter().flat_map(|draft| &draft.messages) {
+        let is_up = self.is_up(node);
+        let tracks = &mut self.recording.nodes[node];
+        tracks.timer.set(now, self.cluster.timer(node).map(|at| at.0.saturating_sub(self.origin)));
+        let matched = self.cluster.match_indexes(node).into_iter();
+        tracks.matched.set(now, matched.map(|(peer, index)| (peer + 1, index.0)).collect());
+        let Some(status) = self.cluster.status(node) else {
+            let role = if is_up { "starting" } else { "down" };
+            let before = tracks.state.last().copied().unwrap_or_default();
+            tracks.state.set(now, ShownNode { role, ..before });
+            // Its vote is on its disk, and the rest is forgotten.
+            let voted_for = tracks.election.last().and_then(|election| election.voted_for);
+            tracks.election.set(now, ShownElection { voted_for, ..ShownElection::default() });
+            return;
+        };
+        let role = status.role.as_str();
+        tracks.state.set(now, ShownNode { role, term: status.term.0, commit: status.commit_index.0 });
+        let votes = match status.role {
+            RoleName::Follower => Vec::new(),
+            RoleName::PreCandidate => self.narrator.pre_voters(node),
+            RoleName::Candidate | RoleName::Leader => self.narrator.voters(node, status.term),
+        };
+        let election = ShownElection {
+            leader: status.leader.map(|id| id.0),
+            voted_for: self.cluster.durable_vote(node, status.term).map(|id| id.0),
+            votes: votes.into_iter().map(|voter| voter + 1).collect(),
+        };
+        tracks.election.set(now, election);
+    }
+
+    fn record_messages(&mut self, drafts: &[Draft], happened: &[(Instant, Happening)]) {
+        let now = self.now();
+        let messages = happened.iter().filter_map(|(_, what)| match what {
+            Happening::Sent { message, .. } => Some(message),
+            _ => None,
+        });
+        // The narrator tells of every message, heartbeats included, in the order of sending.
+        for (sent, message) in drafts.iter().flat_map(|draft| &draft.messages).zip(messages) {
+            let content = self.recording.content_index(fields_of(message));
             let flight = self.cluster.in_flight(self.last_message).into_iter().next();
             let flight = flight.filter(|next| (next.from + 1, next.to + 1) == (sent.from, sent.to));
             let id = flight.as_ref().map(|flight| flight.id);
@@ -251,6 +297,7 @@ impl Playground {
                 from: sent.from,
                 to: sent.to,
                 kind: sent.kind,
+                content,
                 sent: now,
                 arrives: flight.map_or(now + DELAY_MICROS, |flight| flight.arrives.0 - self.origin),
                 // It is drawn as far as the cut.

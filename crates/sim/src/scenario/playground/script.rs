@@ -28,6 +28,9 @@ pub(super) enum LearnerAction {
     },
     Drop(u64),
     PreVote(bool),
+    SplitVote,
+    Partition,
+    Heal,
 }
 
 /// A run that is within the limits.
@@ -104,6 +107,9 @@ fn parse_action(text: &str, nodes: usize) -> Option<(u64, LearnerAction)> {
         }
         ["drop", id] => LearnerAction::Drop(id.parse().ok()?),
         ["prevote", state @ ("on" | "off")] => LearnerAction::PreVote(state == "on"),
+        ["split"] => LearnerAction::SplitVote,
+        ["partition"] => LearnerAction::Partition,
+        ["heal"] => LearnerAction::Heal,
         _ => return None,
     };
     Some((at.parse().ok()?, action))

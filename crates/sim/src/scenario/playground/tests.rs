@@ -27,12 +27,13 @@ fn random_actions_break_nothing_and_the_drawn_logs_agree_once_all_is_restored() 
             let node = random.between(1, nodes);
             let action = match random.pick(&[
                 "write", "write", "stop", "start", "start", "expire", "cut", "restore", "restore", "drop",
-                "prevote",
+                "prevote", "shortcut",
             ]) {
                 "write" => format!("write.{node}.{}", actions.len()),
                 "cut" if random.chance(700) => format!("cut.{node}.{}", node % nodes + 1),
                 "drop" => format!("drop.{}", random.below(at / 3_000 + 30)),
                 "prevote" => format!("prevote.{}", random.pick(&["on", "off"])),
+                "shortcut" => random.pick(&["split", "partition", "heal"]).to_owned(),
                 verb => format!("{verb}.{node}"),
             };
             actions.push(format!("{at}.{action}"));
@@ -72,6 +73,75 @@ fn a_dropped_message_does_not_arrive() {
     );
 }
 
+fn field<'a>(recording: &'a Recording, kind: &str, name: &str) -> &'a str {
+    let message = recording.messages.iter().rfind(|message| message.kind == kind).unwrap();
+    &recording.contents[message.content].iter().find(|(known, _)| *known == name).unwrap().1
+}
+
+#[test]
+fn messages_have_their_fields() {
+    let recording = record("1.expire.1,300000.write.1.a", 340_000);
+    for (kind, name, value) in [
+        ("RequestVote", "term", "2"),
+        ("RequestVote", "lastLogIndex", "1"),
+        ("VoteGranted", "voteGranted", "true"),
+        ("AppendEntries", "prevLogIndex", "2"),
+        ("AppendEntries", "entries", "x = a"),
+        ("Appended", "matchIndex", "3"),
+    ] {
+        assert_eq!(field(&recording, kind, name), value, "{name} of {kind}");
+    }
+}
+
+#[test]
+fn votes_and_match_indexes_are_those_that_have_reached_the_node() {
+    let unanswered = record("1.cut.1,2.expire.1", 100_000);
+    assert_eq!(unanswered.nodes[0].election.last().unwrap().votes, [1]);
+    let led = record("1.cut.3,2.expire.1,200000.write.1.a", 290_000);
+    let [leader, voter, absent] = [0, 1, 2].map(|node| led.nodes[node].election.last().unwrap());
+    assert_eq!(leader.votes, [1, 2]);
+    assert_eq!((voter.voted_for, voter.leader), (Some(1), Some(1)));
+    assert_eq!((absent.voted_for, absent.leader), (None, None));
+    assert_eq!(led.nodes[0].matched.last().unwrap(), &[(2, 3), (3, 0)]);
+}
+
+#[test]
+fn one_action_splits_the_vote_in_any_state() {
+    let pasts = [
+        (1, ""),
+        (50_000, "1.expire.1,"),
+        (1_500_000, ""),
+        (1_500_000, "1400000.split,"),
+        (1_500_000, "1.expire.1,300000.stop.2,"),
+        (3_000_000, "1.expire.1,300000.partition,3000000.heal,"),
+        (3_000_000, "1.prevote.off,2.cut.3,3000000.heal,"),
+    ];
+    for (at, past) in pasts {
+        for (seed, nodes) in (1..=4).flat_map(|seed| [(seed, 3), (seed, 5)]) {
+            let actions = format!("{past}{at}.split");
+            let recording =
+                PlaygroundScript::parse(seed, nodes, None, &actions, at + 200_000).unwrap().record();
+            let states = recording.nodes.iter().map(|node| node.state.last().unwrap());
+            let up: Vec<_> = states.filter(|state| state.role != "down").collect();
+            let is_split = up.iter().all(|state| (state.role, state.term) == ("candidate", up[0].term));
+            assert!(is_split, "seed {seed}, {nodes} nodes, {actions}");
+            assert_eq!(recording.pre_vote.last(), Some(&!past.contains("prevote.off")));
+        }
+    }
+    assert!(says(&record("1.stop.1,1.stop.2,2.split", 10), "needs two running nodes"));
+}
+
+#[test]
+fn a_partition_leaves_the_leader_in_the_minority_until_all_is_healed() {
+    let record = |actions| PlaygroundScript::parse(1, 5, None, actions, 1).unwrap().record();
+    let parted = record("1.expire.5,300000.cut.2.3,300001.partition");
+    assert!(says(&parted, "you cut n1 and n5 off from n2, n3 and n4"));
+    assert_eq!(parted.cuts.last().unwrap().len(), 2 * 2 * 3);
+    let healed = record("1.partition,2.stop.4,3.heal");
+    assert!(healed.cuts.last().unwrap().is_empty());
+    assert_ne!(healed.nodes[3].state.last().unwrap().role, "down");
+}
+
 #[test]
 fn the_longest_run_is_played_and_a_longer_one_is_refused_without_playing() {
     let writes: Vec<_> = (1..=ACTIONS_MAX).map(|at| format!("{}.write.1.abcdef", at * 290_000)).collect();
@@ -88,6 +158,7 @@ fn the_longest_run_is_played_and_a_longer_one_is_refused_without_playing() {
         "1.stop.6",
         "1.cut.1.1",
         "1.write.1.<b>",
+        "1.heal.1",
         ",",
     ] {
         assert!(parse(actions, 1).is_err(), "{actions}");
