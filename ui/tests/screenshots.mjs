@@ -61,8 +61,8 @@ test('the pictures of the manual', async (context) => {
   await visit(page, 'Learn');
   await page.getByRole('slider').fill('4');
   await capture(page, 'learn');
-  await page.goto(`${cluster.url}/ui#playground?nodes=5&actions=1.expire.1,500000.cut.1,500001.write.1.1,1400000.write.3.2&at=1425000`);
-  await page.locator('.playground .logs').waitFor();
+  await page.goto(`${cluster.url}/ui#playground?nodes=5&actions=1.expire.1,400001.partition,400002.write.1.1&at=880000`);
+  await page.getByRole('button', { name: 'n1: leader' }).click();
   await capture(page, 'playground');
   await visit(page, 'Members');
   cluster.kill(cluster.nodes[2]);

@@ -84,14 +84,16 @@ interface RingProps {
   label: string;
   /** Drawn on top, in the coordinates of `places`. */
   children?: ComponentChildren;
+  /** Whether `children` has controls, which an image would hide from screen readers. */
+  isInteractive?: boolean;
 }
 
-export function Ring({ discs, edges, flights, arrows = [], heightRem, label, children }: RingProps) {
+export function Ring({ discs, edges, flights, arrows = [], heightRem, label, children, isInteractive }: RingProps) {
   const at = places(discs.length);
   const { left, top, width, height } = frame(discs.length);
   return (
     <div class="ring" style={{ aspectRatio: `${width} / ${height}`, width: `min(100%, ${Math.min((heightRem * width) / height, width / 11)}rem)` }}>
-      <svg viewBox={`${left} ${top} ${width} ${height}`} role="img" aria-label={label}>
+      <svg viewBox={`${left} ${top} ${width} ${height}`} role={isInteractive ? 'group' : 'img'} aria-label={label}>
         {edges.map(({ from, to, state }) => {
           const [a, b] = [at[from]!, at[to]!];
           return (

@@ -7,6 +7,10 @@ import { type Recording, type Told, valueAt } from './recording';
 
 /** How far the node plays ahead of the learner. It is longer than any timeout, so a run without an event in it is at rest. */
 const AHEAD_US = 3_000_000;
+/** A new run opens this long before it has a leader: enough to see the whole election, without the ten idle seconds before it. */
+const OPENING_US = 90_000;
+/** The node spends at most this long on the action `split`. */
+const SPLIT_US_MAX = 100_000;
 
 export class Run {
   readonly recording = signal<Recording | null>(null);
@@ -22,6 +26,8 @@ export class Run {
   /** The address that it came from or wrote last. */
   address: string;
   #actions: string[];
+  /** Whether it was playing when `hold` paused it. */
+  #isHeld = false;
   #queue: Promise<void> = Promise.resolve();
 
   constructor(address: string) {
@@ -31,9 +37,34 @@ export class Run {
     this.#actions = given.get('actions')?.split(',').filter(Boolean) ?? [];
     const at = Math.max(0, Math.floor(Number(given.get('at'))) || 0);
     this.#enqueue(async () => {
-      await this.#load(this.#actions, Math.max(at, AHEAD_US));
-      this.#moveTo(at);
+      const recording = await this.#load(this.#actions, Math.max(at, AHEAD_US));
+      // A link to a run shows the moment at which it was taken.
+      const isNew = !given.has('at') && !given.has('actions');
+      this.isPlaying.value = isNew;
+      this.#moveTo(isNew && !given.has('scenario') ? openingOf(recording) : at);
     });
+  }
+
+  /** The address that reproduces this moment. */
+  get link(): string {
+    return `#playground?${this.#query(this.#actions)}&at=${this.now.value}`;
+  }
+
+  setPlaying(isPlaying: boolean): void {
+    this.#isHeld = false;
+    this.isPlaying.value = isPlaying;
+    this.goTo((now) => now);
+  }
+
+  /** Pauses until `release`, so that a message stays where the learner has caught it. */
+  hold(): void {
+    if (!this.isPlaying.value) return;
+    this.setPlaying(false);
+    this.#isHeld = true;
+  }
+
+  release(): void {
+    if (this.#isHeld) this.setPlaying(true);
   }
 
   isShown = (event: Told): boolean => this.showsDetails.value || event.weight !== 'detail';
@@ -44,14 +75,13 @@ export class Run {
       // A time of its own, so that Back can return to just before it.
       const at = this.now.value + 1;
       const actions = [...this.#actions.filter((one) => Number.parseInt(one, 10) < at), `${at}.${action}`];
-      const { events, nodes } = await this.#load(actions, at + AHEAD_US);
-      // A restarted node reads its disk for a few milliseconds, and could not be acted on until then.
-      const started = nodes.filter(({ state }) => valueAt(state, at).role === 'starting').map(({ state }) => state.find(([since]) => since > at)?.[0] ?? at);
-      this.#moveTo(Math.max(at, ...started), events.findIndex((event) => event.at === at && event.weight === 'action'));
+      const recording = await this.#load(actions, at + AHEAD_US);
+      this.#moveTo(endOf(action, at, recording), recording.events.findIndex((event) => event.at === at && event.weight === 'action'));
     });
   }
 
   step(direction: 1 | -1): void {
+    this.#isHeld = false;
     this.isPlaying.value = false;
     this.#enqueue(async () => {
       const find = ({ events }: Recording): number => (direction === 1
@@ -108,7 +138,27 @@ export class Run {
     });
     // Browsers limit how often the address may change. And the learner may have left while a request was under way.
     if ((this.isPlaying.value && event < 0) || location.hash !== this.address) return;
-    this.address = `#playground?${this.#query(this.#actions)}&at=${this.now.value}`;
+    this.address = this.link;
     navigate(this.address, 'replace');
   }
+}
+
+function openingOf({ nodes }: Recording): number {
+  const elections = nodes.flatMap(({ state }) => state.filter(([, { role }]) => role === 'leader').map(([at]) => at));
+  return elections.length === 0 ? 0 : Math.max(0, Math.min(...elections) - OPENING_US);
+}
+
+/** Returns when an action is complete. A restarted node reads its disk for a few milliseconds, and could not be acted on until then. */
+function endOf(action: string, at: number, { nodes }: Recording): number {
+  const started = nodes.filter(({ state }) => valueAt(state, at).role === 'starting').map(({ state }) => state.find(([since]) => since > at)?.[0] ?? at);
+  const end = Math.max(at, ...started);
+  const up = nodes.filter(({ state }) => valueAt(state, at).role !== 'down');
+  if (action !== 'split' || up.length < 2) return end;
+  // A split vote is complete when all of them are candidates in one term.
+  const isSplit = (time: number): boolean => {
+    const states = up.map(({ state }) => valueAt(state, time));
+    return states.every(({ role, term }) => role === 'candidate' && term === states[0]!.term);
+  };
+  const changes = up.flatMap(({ state }) => state.map(([since]) => since)).filter((since) => since >= at && since <= at + SPLIT_US_MAX);
+  return changes.toSorted((a, b) => a - b).find(isSplit) ?? end;
 }

@@ -5,17 +5,15 @@ import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { fragment, navigate } from '../address';
 import { capitalized, whole } from '../format';
+import { Logs } from '../learn/logs';
 import { sentenceOf } from '../learn/scenario';
-import { Panel } from './panel';
-import { Picture } from './picture';
-import type { Recording } from './recording';
+import { Controls } from './controls';
+import { headlineOf } from './headline';
+import { Inspector } from './inspector';
+import { Picture, type Selection } from './picture';
+import { type Recording, leadersOf, momentOf, valueAt } from './recording';
 import { Run } from './run';
 
-/** At normal speed, a message takes half a second. */
-const SLOWDOWN = 30;
-const SPEEDS = [0.25, 1, 4, 10];
-const FRAME_MS = 33;
-const SKIP_US = 500_000;
 const EVENTS_SHOWN = 100;
 
 export function PlaygroundView(): JSX.Element {
@@ -24,68 +22,78 @@ export function PlaygroundView(): JSX.Element {
   if (kept.current?.address !== fragment.value) kept.current = new Run(fragment.value);
   const run = kept.current;
   const recording = run.recording.value;
-  const nodes = run.cluster.get('nodes') === '5' ? '5' : '3';
-  const restart = (count: string): void => navigate(`#playground?nodes=${count}&seed=${1 + Math.floor(Math.random() * 9_999)}`, 'push');
   const problem = run.error.value || recording?.failure;
   return (
     <section class="learn playground" aria-labelledby="playground" aria-busy={!run.isPlaying.value && run.pending.value > 0}>
       <div class="card-head">
         <h2 id="playground">Raft playground</h2>
-        <select aria-label="Nodes" value={nodes} onChange={(event) => restart(event.currentTarget.value)}><option value="3">Three nodes</option><option value="5">Five nodes</option></select>
-        <button type="button" onClick={() => restart(nodes)}>Start again</button>
-        <a href={run.address}>Link to this run</a>
         <a href="#learn">Back to the lessons</a>
       </div>
+      <Setup run={run} />
       {problem && <p role="alert" class="bad">{capitalized(problem)}</p>}
       {recording && <Board run={run} recording={recording} />}
       <p class="soft">
-        These nodes are simulated, and run the same Raft code as your cluster, which they never touch. The arc around a node is its timer.
-        Can you split a vote, have a leader’s entry overwritten, or get a node with an old log elected?
+        These nodes are simulated, and run the same Raft code as your cluster, which they never touch.
+        Can you get two leaders at once, have a leader’s entry overwritten, or get a node with an old log elected?
       </p>
     </section>
   );
 }
 
-function Board({ run, recording }: { run: Run; recording: Recording }): JSX.Element {
-  const speed = useSignal(1);
-  const isPlaying = run.isPlaying.value;
-  useEffect(() => {
-    if (!isPlaying) return undefined;
-    const timer = setInterval(() => {
-      if (run.pending.value === 0) run.goTo((now) => now + (FRAME_MS * 1_000 * speed.value) / SLOWDOWN);
-    }, FRAME_MS);
-    return () => clearInterval(timer);
-  }, [run, isPlaying, speed]);
-  const toggle = (): void => {
-    run.isPlaying.value = !isPlaying;
-    run.goTo((now) => now);
-  };
-  const moment = { recording, now: run.now.value, onAct: (action: string) => run.act(action) };
-  const past = recording.events.slice(0, run.event.value + 1).filter(run.isShown).slice(-EVENTS_SHOWN).toReversed();
-  const time = `${whole(moment.now / 1_000)} ms`;
+function Setup({ run }: { run: Run }): JSX.Element {
+  const nodes = run.cluster.get('nodes') === '5' ? '5' : '3';
+  const restart = (count: string): void => navigate(`#playground?nodes=${count}&seed=${1 + Math.floor(Math.random() * 9_999)}`, 'push');
+  const recording = run.recording.value;
+  const hasPreVote = recording && valueAt(recording.pre_vote, run.now.value);
   return (
-    <div class="player">
-      <div>
-        <p class="caption" aria-live={isPlaying ? 'off' : 'polite'}>{run.hint.value || sentenceOf(past[0]!.text)}</p>
-        <Picture {...moment} />
-        <div class="controls" role="group" aria-label="Playback">
-          <button type="button" onClick={() => run.step(-1)}>Back</button>
-          <button type="button" class="main" onClick={toggle}>{isPlaying ? 'Pause' : 'Play'}</button>
-          <button type="button" onClick={() => run.step(1)}>Step</button>
-          <button type="button" onClick={() => run.goTo((now) => now + SKIP_US)}>{`Skip ${SKIP_US / 1_000} ms`}</button>
-          <select aria-label="Speed" value={speed.value} onChange={(event) => { speed.value = Number(event.currentTarget.value); }}>
-            {SPEEDS.map((value) => <option key={value} value={value}>{`${value}×`}</option>)}
-          </select>
-          <input type="range" min={0} max={recording.until} step={5_000} value={moment.now} aria-label="Time" aria-valuetext={time} onInput={({ currentTarget: { valueAsNumber } }) => run.goTo(() => valueAsNumber)} />
-          <span class="soft now">{time}</span>
-        </div>
+    <div class="chips setup">
+      {recording && <button type="button" onClick={() => run.act(`prevote.${hasPreVote ? 'off' : 'on'}`)}>{`Turn PreVote ${hasPreVote ? 'off' : 'on'}`}</button>}
+      <select aria-label="Nodes" value={nodes} onChange={(event) => restart(event.currentTarget.value)}><option value="3">Three nodes</option><option value="5">Five nodes</option></select>
+      <button type="button" onClick={() => restart(nodes)}>Start again</button>
+      <a href={run.link}>Link to this run</a>
+    </div>
+  );
+}
+
+function Board({ run, recording }: { run: Run; recording: Recording }): JSX.Element {
+  const selection = useSignal<Selection>(null);
+  const player = useRef<HTMLDivElement>(null);
+  const moment = momentOf(recording, run.now.value);
+  const selected = selection.value;
+  const select = (next: Selection): void => {
+    selection.value = next;
+    if (next && 'message' in next) run.hold();
+    else run.release();
+  };
+  const flight = selected && 'message' in selected ? moment.flights.find(({ id }) => id === selected.message) : null;
+  const close = (): void => {
+    // The focus would be lost with the inspector. A message does not stay, so its receiver takes its place.
+    const node = selected && 'node' in selected ? selected.node : flight?.to;
+    player.current?.querySelector<SVGElement>(`[data-node="${node}"]`)?.focus({ preventScroll: true });
+    select(null);
+  };
+  const hasArrived = flight === undefined;
+  useEffect(() => { if (hasArrived) selection.value = null; }, [hasArrived, selection]);
+  const headline = headlineOf(moment);
+  const [leader] = leadersOf(moment);
+  const past = recording.events.slice(0, run.event.value + 1).filter(run.isShown).slice(-EVENTS_SHOWN).toReversed();
+  return (
+    <div>
+      <Controls run={run} until={recording.until} />
+      <div aria-live={run.isPlaying.value ? 'off' : 'polite'}>
+        <p class={`caption ${headline.tone}`}>{headline.text}</p>
+        <p class="latest">{run.hint.value || sentenceOf(past[0]!.text)}</p>
       </div>
-      <div class="aside">
-        <Panel {...moment} />
-        <label class="inline soft"><input type="checkbox" checked={run.showsDetails.value} onChange={() => { run.showsDetails.value = !run.showsDetails.value; }} /> Explain every message</label>
-        <ol class="transcript happenings" aria-label="Events, the latest first" tabIndex={0}>
-          {past.map(({ at, weight, text }, index) => <li key={index} class={weight}><time>{`${whole(at / 1_000)} ms`}</time> {sentenceOf(text)}</li>)}
-        </ol>
+      <div class="player" ref={player}>
+        <Picture run={run} moment={moment} selection={selected} onSelect={select} />
+        <Inspector run={run} moment={moment} contents={recording.contents} selection={selected} onClose={close} />
+        <Logs logs={moment.nodes.map(({ commit, log }) => ({ commit, entries: log }))} matches={leader ? { leader: leader.number, indexes: new Map(leader.matched) } : null} />
+        <div class="aside">
+          <label class="inline soft"><input type="checkbox" checked={run.showsDetails.value} onChange={() => { run.showsDetails.value = !run.showsDetails.value; }} /> Explain every message</label>
+          <ol class="transcript happenings" aria-label="Events, the latest first" tabIndex={0}>
+            {past.map(({ at, weight, text }, index) => <li key={index} class={weight}><time>{`${whole(at / 1_000)} ms`}</time> {sentenceOf(text)}</li>)}
+          </ol>
+        </div>
       </div>
     </div>
   );
