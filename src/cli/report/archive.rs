@@ -7,6 +7,7 @@ use flate2::write::GzEncoder;
 use tar::{Builder, Header};
 
 use super::super::CliError;
+use super::lines::LogReader;
 use super::redaction::Redactor;
 
 /// An archive that grows in memory.
@@ -19,12 +20,21 @@ pub(super) struct Archive {
     /// What is not there, and why.
     missing: String,
     redactor: Redactor,
+    log_reader: LogReader,
 }
 
 impl Archive {
     pub(super) fn new(folder: String, unix_seconds: u64) -> Self {
         let tar = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
-        Self { tar, folder, unix_seconds, files: 0, missing: String::new(), redactor: Redactor::new() }
+        Self {
+            tar,
+            folder,
+            unix_seconds,
+            files: 0,
+            missing: String::new(),
+            redactor: Redactor::new(),
+            log_reader: LogReader::new(),
+        }
     }
 
     /// Adds a file, without its keys and clients. Parts of `path` that came from others are plain names after [`plain_name`].
@@ -39,6 +49,21 @@ impl Archive {
         self.tar.append_data(&mut header, path, bytes).map_err(|error| unwritten(&error))?;
         self.files += 1;
         Ok(())
+    }
+
+    /// Adds the lines of a log that are known to be kuberaft's, and counts the others.
+    pub(super) fn add_log(&mut self, path: &str, bytes: &[u8]) -> Result<(), CliError> {
+        let (text, left_out) = self.log_reader.understood(bytes);
+        if left_out > 0 {
+            let lines = if left_out == 1 { "1 line".into() } else { format!("{left_out} lines") };
+            let hint = if text.is_empty() {
+                "; give the log as it was written, with one record on each line"
+            } else {
+                ""
+            };
+            self.miss(path, &format!("{lines} in a form from which keys cannot be removed{hint}"));
+        }
+        self.add(path, text.as_bytes())
     }
 
     /// Notes why a file is not there, for the reader and for the user.

@@ -1,6 +1,7 @@
 //! `kuberaft report`: one archive with what helps to find a bug.
 
 mod archive;
+mod lines;
 mod nodes;
 mod redaction;
 
@@ -44,7 +45,7 @@ pub(super) struct ReportFlags {
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
-    /// Include the last 8 MiB of this file, such as a node's log (repeatable)
+    /// Include the last 8 MiB of a node's log; lines of other programs are left out (repeatable)
     #[arg(long = "log", value_name = "FILE")]
     logs: Vec<PathBuf>,
 
@@ -70,8 +71,10 @@ pub(super) fn run(args: &ReportFlags) -> Result<(), CliError> {
     let mut archive = Archive::new(name, now.as_secs());
     for (at, log) in args.logs.iter().enumerate() {
         let file_name = log.file_name().unwrap_or_default().to_string_lossy();
-        archive
-            .add(&format!("logs/{}-{}", at + 1, file_name.trim_end_matches(".gz")), &newest_bytes(log)?)?;
+        archive.add_log(
+            &format!("logs/{}-{}", at + 1, file_name.trim_end_matches(".gz")),
+            &newest_bytes(log)?,
+        )?;
     }
     block_on(unless_interrupted(collect(args, &mut archive)))?;
     if archive.is_empty() {
@@ -100,6 +103,9 @@ async fn collect(args: &ReportFlags, archive: &mut Archive) -> Result<(), CliErr
         for finding in forwarding::findings(name).await? {
             let path = format!("kubernetes/{}", finding.file);
             match finding.text {
+                Ok(text) if Path::new(&path).extension().is_some_and(|end| end == "log") => {
+                    archive.add_log(&path, text.as_bytes())?;
+                }
                 Ok(text) => archive.add(&path, text.as_bytes())?,
                 Err(error) => archive.miss(&path, &error.to_string()),
             }

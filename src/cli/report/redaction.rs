@@ -26,10 +26,7 @@ impl Redactor {
     }
 
     pub(super) fn redacted(&self, file: &[u8]) -> String {
-        // No pattern would match in UTF-16, as PowerShell saves a log, or across the no-break spaces of one copied from a browser.
         String::from_utf8_lossy(file)
-            .replace('\0', "")
-            .replace('\u{a0}', " ")
             .split('\n')
             .map(|line| self.redacted_line(line))
             .collect::<Vec<_>>()
@@ -117,9 +114,7 @@ mod tests {
             r#"{"error":["kept at the value of key \"secret\", revision 2"]}"#,
             "the largest, of the key secret, has 1 secret, has 9. kept",
             "at revision 3, key secret and its value had 9 bytes, kept",
-            "kept\0 \0c\0l\0i\0e\0n\0t\0=\0secret",
             r#"{"log":"{\"stage\":\"kept\",\"client\":\"secret\"}\n"}"#,
-            "kept\u{a0}client=secret",
             "kept:\n  secret (9000 bytes)",
             r#"{"message":"kept:\n  secret (9000 bytes)\n  secret (9001 bytes)"}"#,
         ] {

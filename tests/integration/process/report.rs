@@ -29,13 +29,16 @@ fn a_report_has_what_nodes_say_and_no_data() {
     let cluster = Cluster::start(2);
     let directory = cluster.directory.path();
     cluster.nodes[0].put("private-key", "private-value").unwrap();
-    fs::write(directory.join("node.log"), "a line\n").unwrap();
+    let record = "2026-01-31T12:00:00.000001Z  INFO kuberaft::server: a line\n";
+    fs::write(directory.join("node.log"), format!("{record}{{\n  \"key_range\": \"private-key\"\n}}\n"))
+        .unwrap();
     let endpoints = format!("{},{NOBODY}", cluster.addresses().join(","));
 
     let told = succeed(directory, &["report", "a.tar.gz", "--log", "node.log", "--endpoints", &endpoints]);
     assert!(told.contains("review it before you share it"), "{told}");
     let files = read(&fs::read(directory.join("a.tar.gz")).unwrap());
-    assert_eq!(files["logs/1-node.log"], "a line\n");
+    assert_eq!(files["logs/1-node.log"], record);
+    assert!(files["missing.txt"].contains("logs/1-node.log: 3 lines"), "{files:?}");
     for node in ["nodes/1-1", "nodes/2-2"] {
         assert!(files[&format!("{node}/status.json")].contains("\"cluster_id\""), "{files:?}");
         assert!(files[&format!("{node}/metrics.txt")].contains("kuberaft_raft_term"), "{files:?}");
