@@ -78,7 +78,11 @@ impl ProgressLine {
     /// Shows `line` until something else is shown; only on a terminal.
     pub(super) fn show(&self, line: &str) {
         if self.is_terminal {
-            note_part!("\r\x1b[2K{line}");
+            // Only the last row of a line that wraps would be erased. A terminal without a size does not wrap.
+            let width = console::Term::stderr()
+                .size_checked()
+                .map_or(usize::MAX, |(_, width)| usize::from(width).max(2));
+            note_part!("\r\x1b[2K{}", console::truncate_str(line, width - 1, "…"));
         }
     }
 

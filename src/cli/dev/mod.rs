@@ -25,6 +25,8 @@ const BASE_PORT: u16 = 7000;
 const RESTART_PAUSE: Duration = Duration::from_secs(10);
 /// How long a node that is no member may take to become one again.
 const REMOVED_PAUSE: Duration = Duration::from_secs(10);
+/// A start usually takes less than this. Until then, what each node waits for is no news.
+const USUAL_START: Duration = Duration::from_secs(5);
 /// How often the nodes are looked at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -121,6 +123,17 @@ struct LocalCluster {
 fn due(restarts: &mut Vec<(Instant, String)>) -> Vec<String> {
     let now = Instant::now();
     restarts.extract_if(.., |(at, _)| *at <= now).map(|(_, name)| name).collect()
+}
+
+/// Says what is waited for, given the nodes that are not ready, each with its reasons.
+fn awaited(lacking: &[(&String, String)], waited: Duration) -> String {
+    if waited < USUAL_START {
+        return "the cluster to start".into();
+    }
+    let describe = |(name, why): &(&String, String)| {
+        if why.is_empty() { format!("node {name}") } else { format!("node {name} ({why})") }
+    };
+    lacking.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 impl LocalCluster {
@@ -228,10 +241,8 @@ impl LocalCluster {
             let removed = removed.into_iter().map(|(name, _)| name.clone()).collect();
             return Readiness::Over { leader: leader.unwrap_or_else(|| "unknown".to_owned()), removed };
         }
-        let lacking = lacking.into_iter().chain(removed);
-        Readiness::For(
-            lacking.map(|(name, why)| format!("node {name} ({why})")).collect::<Vec<_>>().join(", "),
-        )
+        let lacking: Vec<_> = lacking.into_iter().chain(removed).collect();
+        Readiness::For(awaited(&lacking, self.started.elapsed()))
     }
 
     /// Stops all nodes; those that do not within [`STOP_TIMEOUT`], or by a second Ctrl-C, are killed.
@@ -307,6 +318,14 @@ enum Readiness {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_nodes_are_named_only_once_a_start_takes_long_and_never_with_an_empty_reason() {
+        let names = ["1", "2"].map(String::from);
+        let lacking = [(&names[0], String::new()), (&names[1], "no leader".into())];
+        assert_eq!(awaited(&lacking, Duration::from_secs(1)), "the cluster to start");
+        assert_eq!(awaited(&lacking, USUAL_START), "node 1, node 2 (no leader)");
+    }
 
     #[test]
     fn the_default_ports_are_the_clients_default_endpoints() {
