@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::Args;
+use kuberaft_types::internal::shown_name;
 
 use super::CliError;
 use crate::client::Credentials;
@@ -133,6 +134,9 @@ pub(super) fn new_password(name: &str, file: Option<&Path>) -> Result<Password, 
 /// Warns of whitespace that an editor does not show. Trimming it would lock out those who meant it.
 pub(super) fn warn_of_blanks(name: &str, password: &Password) {
     if password.expose().trim() != password.expose() {
-        note!("warning: the password of {name:?} starts or ends with whitespace, which is part of it");
+        note!(
+            "warning: the password of \"{}\" starts or ends with whitespace, which is part of it",
+            shown_name(name)
+        );
     }
 }

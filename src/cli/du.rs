@@ -8,21 +8,22 @@ use std::os::unix::ffi::OsStrExt;
 use bytes::Bytes;
 use clap::{Arg, ArgAction, Args, value_parser};
 use indicatif::{BinaryBytes, HumanCount};
-use kuberaft_types::internal::{Column, Table, key_group};
+use kuberaft_types::internal::{Column, Table, key_group, on_one_line, text_bytes};
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on};
 use super::listing::shown;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::internal::sizes;
+use crate::client::internal::{QuotaUsage, quota_usage, sizes};
 use crate::client::wire::{KeyEntry, KeySize, Text};
 use crate::client::{ClientError, ClusterClient, Listing};
 
 const DETAILS: &str =
     "Groups the keys by the next `/`, largest first. Keys without one are grouped by the start of their
 names, as in `session:*`. A size is the bytes of keys and current values. The rows of each level add
-up to their parent, and the last line is the total.
+up to their parent, and the last line is the total. If leases or the keys' metadata take much of a
+quota, a note on standard error says so.
 
 Examples:
   kuberaft du
@@ -32,6 +33,10 @@ Examples:
 
 /// Rows for the keys that are directly in one folder, and for the history. One more row has the rest.
 const GROUPS_MAX: usize = 10;
+/// Rows for a folder that was opened without being asked for.
+const OPENED_ROWS_MAX: usize = 30;
+/// Each level scans the keys again.
+const OPENED_LEVELS_MAX: usize = 3;
 
 /// The flags of `du`.
 #[derive(Clone, Debug, Args)]
@@ -43,9 +48,9 @@ pub(super) struct DuFlags {
     #[arg(default_value = "", hide_default_value = true)]
     prefix: OsString,
 
-    /// Levels of prefixes to show; 0 shows only the total
-    #[arg(short, long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u8).range(..=32))]
-    depth: u8,
+    /// Levels of prefixes to show; 0 shows only the total [default: 1, below what all keys have in common]
+    #[arg(short, long, value_name = "N", value_parser = value_parser!(u8).range(..=32))]
+    depth: Option<u8>,
 
     /// List the N largest keys instead of prefixes
     #[arg(long, value_name = "N", conflicts_with = "depth", value_parser = value_parser!(u64).range(1..=1_000))]
@@ -70,9 +75,15 @@ struct PrefixUsage {
     /// Largest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     prefixes: Vec<PrefixUsage>,
-    /// Only the largest, in that order.
+    /// Only the largest and those with many keys, by size.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     groups: Vec<GroupUsage>,
+    /// It tells no applications apart, so the table shows what is in it instead.
+    #[serde(skip)]
+    is_opened: bool,
+    /// Only for the whole store, and only if `bytes` does not explain it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota: Option<QuotaUsage>,
 }
 
 /// Keys without a further `/` whose names start alike.
@@ -82,6 +93,9 @@ struct GroupUsage {
     name: Text,
     keys: u64,
     bytes: u64,
+    /// What the table shows instead of a group that has all the keys.
+    #[serde(skip)]
+    opened: Option<PrefixUsage>,
 }
 
 pub(super) fn run(args: &DuFlags) -> Result<(), CliError> {
@@ -90,7 +104,7 @@ pub(super) fn run(args: &DuFlags) -> Result<(), CliError> {
     }
     let usage = block_on(async {
         let measured =
-            measure(&mut args.client.cluster()?, Text::new(args.prefix.as_bytes()), args.depth).await;
+            survey(&mut args.client.cluster()?, Text::new(args.prefix.as_bytes()), args.depth).await;
         measured.map_err(|error| args.client.explain(&error))
     })?;
     if args.answer.output == Format::Json {
@@ -98,7 +112,64 @@ pub(super) fn run(args: &DuFlags) -> Result<(), CliError> {
     }
     let mut lines = lines_below(&usage);
     lines.push(line(usage.bytes, usage.keys, "(total)"));
-    print_table("KEYS", "PREFIX", lines)
+    print_table("KEYS", "PREFIX", lines)?;
+    if let Some(quota) = &usage.quota {
+        note!(
+            "{}% of the {} is used. It also counts leases, and the metadata of each key. {}.",
+            quota.percent(),
+            on_one_line(&quota.name),
+            quota.contents().replace(" (see `kuberaft du`)", "")
+        );
+    }
+    Ok(())
+}
+
+async fn survey(
+    cluster: &mut ClusterClient,
+    prefix: Text,
+    depth: Option<u8>,
+) -> Result<PrefixUsage, ClientError> {
+    let mut usage = measure(cluster, prefix, depth.unwrap_or(1)).await?;
+    if depth.is_none() {
+        open_common_folders(cluster, &mut usage).await?;
+    }
+    if usage.prefix.0.is_empty() {
+        // The table is right without it, so a failure is not worth reporting.
+        let quota = quota_usage(cluster).await.ok().flatten();
+        usage.quota = quota.filter(|quota| quota.bytes.saturating_sub(usage.bytes) > quota.quota_bytes / 10);
+    }
+    Ok(usage)
+}
+
+/// Looks into a folder without a name, such as the `/` of `/app/a`, and into one that has all the keys.
+async fn open_common_folders(
+    cluster: &mut ClusterClient,
+    usage: &mut PrefixUsage,
+) -> Result<(), ClientError> {
+    if let [group] = &mut usage.groups[..]
+        && group.keys == usage.keys
+        && group.keys > 1
+        && group.name.0.ends_with(b":")
+    {
+        let inner = measure(cluster, group.name.clone(), 1).await?;
+        // Names that end in `:` again, as in `prod:billing:7`, are applications. Others are the IDs of one.
+        group.opened = inner.groups.iter().any(|group| group.name.0.ends_with(b":")).then_some(inner);
+    }
+    for folder in &mut usage.prefixes {
+        let is_nameless = folder.prefix.0.len() == usage.prefix.0.len() + 1;
+        // A folder of plain keys is one application. So is one with too many entries for a page, which would also be slow to list.
+        let is_common = !is_nameless && folder.keys == usage.keys && {
+            let page = cluster.folders(&folder.prefix.0, None).await?;
+            page.cursor.is_none() && !page.folders.is_empty()
+        };
+        if is_nameless || is_common {
+            *folder = PrefixUsage { is_opened: true, ..measure(cluster, folder.prefix.clone(), 1).await? };
+            if folder.prefix.0.iter().filter(|byte| **byte == b'/').nth(OPENED_LEVELS_MAX).is_none() {
+                Box::pin(open_common_folders(cluster, folder)).await?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn show_largest(args: &DuFlags) -> Result<(), CliError> {
@@ -124,18 +195,28 @@ async fn measure(cluster: &mut ClusterClient, prefix: Text, depth: u8) -> Result
     let mut groups = BTreeMap::<Bytes, GroupUsage>::new();
     loop {
         let page = cluster.folders(&usage.prefix.0, cursor.as_deref()).await?;
+        let shared = usage.prefix.0.len();
+        let mut add_to_group = |name: Text, keys: u64, bytes: u64| {
+            let start = name.0.slice_ref(key_group(&name.0, shared));
+            let name = if keys == 1 && !name.0.ends_with(b"/") { name } else { Text(start.clone()) };
+            let group = groups.entry(start.clone()).and_modify(|group| group.name = Text(start));
+            let group = group.or_insert(GroupUsage { name, keys: 0, bytes: 0, opened: None });
+            group.keys += keys;
+            group.bytes += bytes;
+        };
         for KeySize { entry: KeyEntry { key, .. }, bytes, .. } in page.keys {
             usage.keys += 1;
             usage.bytes += bytes;
-            let start = key.0.slice_ref(key_group(&key.0, usage.prefix.0.len()));
-            let group = groups.entry(start.clone()).and_modify(|group| group.name = Text(start));
-            let group = group.or_insert(GroupUsage { name: key, keys: 0, bytes: 0 });
-            group.keys += 1;
-            group.bytes += bytes;
+            add_to_group(key, 1, bytes);
         }
         for folder in page.folders {
+            // In a binary key or in base64, a `/` is a byte like any other.
+            let group = key_group(&folder.prefix.0, shared);
+            let is_binary = text_bytes(&folder.prefix.0[shared..]) < folder.prefix.0.len() - shared;
+            let is_grouped =
+                !group.ends_with(b"/") && (is_binary || folder.count == 1 && group.ends_with(b":"));
             let inner = match folder.bytes {
-                _ if depth > 1 => Box::pin(measure(cluster, folder.prefix, depth - 1)).await?,
+                _ if depth > 1 && !is_grouped => Box::pin(measure(cluster, folder.prefix, depth - 1)).await?,
                 Some(bytes) => {
                     PrefixUsage { prefix: folder.prefix, keys: folder.count, bytes, ..PrefixUsage::default() }
                 }
@@ -143,14 +224,21 @@ async fn measure(cluster: &mut ClusterClient, prefix: Text, depth: u8) -> Result
             };
             usage.keys += inner.keys;
             usage.bytes += inner.bytes;
-            usage.prefixes.extend((depth > 0).then_some(inner));
+            if is_grouped {
+                add_to_group(inner.prefix, inner.keys, inner.bytes);
+            } else if depth > 0 {
+                usage.prefixes.push(inner);
+            }
         }
         cursor = page.cursor;
         if cursor.is_none() {
             usage.prefixes.sort_by_key(|inner| Reverse(inner.bytes));
             usage.groups.extend(groups.into_values().filter(|_| depth > 0));
             usage.groups.sort_by_key(|group| Reverse(group.bytes));
-            usage.groups.truncate(GROUPS_MAX);
+            // Small keys fill the memory quota by their number.
+            let mut smaller = usage.groups.split_off(GROUPS_MAX.min(usage.groups.len()));
+            smaller.retain(|group| group.keys > 1 && group.keys > usage.keys / GROUPS_MAX as u64);
+            usage.groups.extend(smaller);
             return Ok(usage);
         }
     }
@@ -173,17 +261,30 @@ async fn download(cluster: &mut ClusterClient, prefix: Text) -> Result<PrefixUsa
     }
 }
 
-fn lines_below(usage: &PrefixUsage) -> Vec<[String; 3]> {
-    let folders = usage
-        .prefixes
-        .iter()
-        .map(|inner| (inner.bytes, inner.keys, shown(&inner.prefix.0), lines_below(inner)));
-    let groups = usage
-        .groups
-        .iter()
-        .map(|group| (group.bytes, group.keys, pattern(&group.name, group.keys > 1), Vec::new()));
-    let mut rows: Vec<_> = folders.chain(groups).collect();
+/// Bytes, keys, the name, and the lines below it.
+type UsageRow = (u64, u64, String, Vec<[String; 3]>);
+
+fn rows_of(usage: &PrefixUsage) -> Vec<UsageRow> {
+    let mut rows: Vec<UsageRow> = Vec::new();
+    for inner in &usage.prefixes {
+        if inner.is_opened {
+            rows.extend(rows_of(inner).into_iter().take(OPENED_ROWS_MAX));
+        } else {
+            rows.push((inner.bytes, inner.keys, shown(&inner.prefix.0), lines_below(inner)));
+        }
+    }
+    for group in &usage.groups {
+        match &group.opened {
+            Some(inner) => rows.extend(rows_of(inner).into_iter().take(OPENED_ROWS_MAX)),
+            None => rows.push((group.bytes, group.keys, pattern(&group.name, group.keys > 1), Vec::new())),
+        }
+    }
     rows.sort_by_key(|(bytes, ..)| Reverse(*bytes));
+    rows
+}
+
+fn lines_below(usage: &PrefixUsage) -> Vec<[String; 3]> {
+    let rows = rows_of(usage);
     let sizes = rows.iter().map(|(bytes, keys, ..)| (*bytes, *keys));
     let rest =
         remainder((usage.bytes, usage.keys), sizes, &shown(&usage.prefix.0)).filter(|_| !rows.is_empty());
@@ -193,14 +294,9 @@ fn lines_below(usage: &PrefixUsage) -> Vec<[String; 3]> {
     lines.chain(rest).collect()
 }
 
-/// Shows which keys a row stands for. A group that does not end at a separator ends before a number.
+/// Shows which keys a row stands for.
 fn pattern(Text(name): &Text, is_group: bool) -> String {
-    let rest = match name.last().filter(|_| is_group) {
-        None | Some(b'/') => "",
-        Some(b':') => "*",
-        Some(_) => "[0-9]*",
-    };
-    shown(name) + rest
+    shown(name) + if is_group && !name.ends_with(b"/") { "*" } else { "" }
 }
 
 /// Returns the row that makes `rows` add up to `total`, if they need one. Both have bytes and a count.

@@ -3,12 +3,9 @@
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue};
 use kuberaft_server::internal::explain_number;
-use kuberaft_types::internal::shortened;
+use kuberaft_types::internal::shown_message;
 
 use super::passwords::without_passwords;
-
-/// A message may quote its input, which may be a whole file.
-const LINE_CHARS_MAX: usize = 3_000;
 
 /// Words that people try first, and the commands that they mean.
 const MEANT: [(&str, &str); 6] = [
@@ -38,5 +35,5 @@ pub(super) fn usage_message(error: &clap::Error) -> String {
 
 /// Returns an error message without passwords, and without the middle of very long lines.
 pub(super) fn presentable(message: &str) -> String {
-    without_passwords(message).split_inclusive('\n').map(|line| shortened(line, LINE_CHARS_MAX)).collect()
+    without_passwords(message).split_inclusive('\n').map(shown_message).collect()
 }

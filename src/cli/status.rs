@@ -253,10 +253,13 @@ fn table(answers: &[EndpointStatus]) -> String {
     text + &summary(answers).unwrap_or_default() + &rollback(answers).unwrap_or_default()
 }
 
-/// Says whether a rollback is possible, in the words of the most up-to-date node that knows.
+/// Says whether a rollback is possible, in the words of the most up-to-date node that knows. Without a recent upgrade, nobody asks.
 fn rollback(answers: &[EndpointStatus]) -> Option<String> {
     let known =
         answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.extras.rollback.as_ref()));
+    if known.clone().all(|(_, rollback)| rollback.settled) {
+        return None;
+    }
     let (_, rollback) = known.max_by_key(|(status, _)| status.applied_index)?;
     Some(format!("{}\n", terminal::escaped(rollback.summary.as_bytes())))
 }
@@ -273,6 +276,7 @@ fn summary(answers: &[EndpointStatus]) -> Option<String> {
         flag: "--quota-bytes".into(),
         bytes: usage.bytes,
         quota_bytes: usage.quota_bytes,
+        ..QuotaUsage::default()
     };
     let quota = fuller.as_ref().unwrap_or(&total);
     let style = match quota.percent() {
@@ -288,6 +292,13 @@ fn summary(answers: &[EndpointStatus]) -> Option<String> {
         let [name, flag] = [&quota.name, &quota.flag].map(|text| terminal::escaped(text.as_bytes()));
         let percent = style.apply_to(format!("{}%", quota.percent()));
         size = format!("{size} of the {} {name} ({percent}), set by {flag}", BinaryBytes(quota.quota_bytes));
+    }
+    if quota.has_many_leases() {
+        size = format!(
+            "{size}; {} leases take {} of that",
+            HumanCount(quota.leases),
+            BinaryBytes(quota.lease_bytes)
+        );
     }
     let (keys, plural) = (HumanCount(usage.keys), if usage.keys == 1 { "" } else { "s" });
     Some(format!("\nRevision {}, {keys} key{plural}, {size}\n", status.revision))

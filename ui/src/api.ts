@@ -39,7 +39,7 @@ export interface Status {
   /** Absent on an ordinary cluster. */
   follow?: Follow;
   /** Absent until the member has the cluster's state, and at older members. */
-  rollback?: { possible: boolean; summary: string };
+  rollback?: { possible: boolean; summary: string; settled?: boolean };
   /** The fuller of the store's two quotas. */
   quota?: { name: string; flag: string; bytes: number; quota_bytes: number };
   /** Absent at older members. */

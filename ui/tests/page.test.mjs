@@ -19,7 +19,7 @@ describe('three nodes of kuberaft dev', () => {
     for (const [view, isThere] of Object.entries(views)) {
       await page.getByRole('link', { name: view, exact: true }).click();
       await page.locator(isThere).first().waitFor();
-      if (view === 'Members') await page.getByText(/^A rollback .*feature level/).waitFor();
+      if (view === 'Members') assert.equal(await page.getByText(/rollback/).count(), 0);
       if (view === 'Cluster') await inEveryLook(page, 'cluster', () => assertStripsAreLegible(page));
       if (['Timeline', 'Members'].includes(view)) await inEveryLook(page, view.toLowerCase());
     }

@@ -23,7 +23,11 @@ describe('finding a cause', () => {
     await send(2, 'PUT', 'kv/blob:1', { agent: 'uploader', body: 'private'.repeat(100_000) });
     await region(page, 'Clients').getByText('uploader').waitFor();
     await button(page, 'Pause').click();
-    assert.equal(await first('Clients').innerText(), `127.0.0.1 ${MARKUP}`);
+    assert.equal(await region(page, 'Clients').locator('th[aria-sort]').innerText(), 'Work');
+    await region(page, 'Held now').getByText('127.0.0.1').first().waitFor();
+    await button(region(page, 'Clients'), 'Requests').press('Enter');
+    await first('Clients').getByText(MARKUP).waitFor();
+    assert.equal(await first('Clients').innerText(), `127.0.0.1 ${MARKUP}\nMainly PUT /v1/kv hot/*`);
     assert.equal(await first('Hottest keys').innerText(), `hot/${MARKUP}\\u{202e}`);
     await button(region(page, 'Clients'), 'Bytes').press('Enter');
     await first('Clients').getByText('uploader').waitFor();

@@ -4,18 +4,61 @@ const KUBERNETES: &[u8] = b"/registry/";
 
 /// Returns the prefix that `key` is grouped by, among the keys that share its first `shared` bytes.
 ///
-/// That is its resource for a key of Kubernetes. Any other ends with the next `/` or `:` or, without one, before its number.
+/// That is its resource for a key of Kubernetes. Any other ends with the next `/` or `:`, or before its binary part, whichever
+/// comes first. Without either, it ends before its number, or after its first word.
 #[must_use]
 pub fn key_group(key: &[u8], shared: usize) -> &[u8] {
     if let Some(resource) = resource_of(key).filter(|resource| resource.len() > shared) {
         return resource;
     }
     // A separator at the very start, as in `/app/a`, would put all keys into one group.
+    let shared = shared.min(key.len());
     let from = key.len().min(shared + 1);
-    let rest = &key[from..];
-    let separator = rest.iter().position(|byte| matches!(byte, b'/' | b':'));
-    let end = separator.map(|at| at + 1).or_else(|| rest.iter().position(u8::is_ascii_digit));
-    &key[..from + end.unwrap_or(rest.len())]
+    let is_separator = |byte: &u8| matches!(byte, b'/' | b':');
+    // This runs for every request, so the usual keys are decided in one pass.
+    let Some(stop) = key[from..].iter().position(|byte| is_separator(byte) || !matches!(byte, b' '..=b'~'))
+    else {
+        return &key[..shared + name_bytes(&key[shared..])];
+    };
+    if is_separator(&key[from + stop]) {
+        return &key[..=from + stop];
+    }
+    // A binary first byte is usually the tag of a table.
+    let end = match text_bytes(&key[shared..]) {
+        0 => from + text_bytes(&key[from..]),
+        bytes => shared + bytes,
+    };
+    match key[from..end].iter().position(is_separator) {
+        Some(at) => &key[..=from + at],
+        None if end < key.len() => &key[..end],
+        None => &key[..shared + name_bytes(&key[shared..])],
+    }
+}
+
+/// Returns how many of the first bytes are printable text.
+#[must_use]
+pub fn text_bytes(bytes: &[u8]) -> usize {
+    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    valid.find(char::is_control).unwrap_or(valid.len())
+}
+
+/// Returns where the ID begins in a text without separators, as in `k8s-17`, `job-af3e`, `user7` or `user_alice`.
+fn name_bytes(text: &[u8]) -> usize {
+    /// A first word of so many hexadecimal digits is random, as in a UUID. Its first digits tell nothing.
+    const RANDOM_DIGITS_MIN: usize = 8;
+    let is_joint = |byte: &u8| matches!(byte, b'-' | b'_' | b'.' | b'|' | b'#');
+    let mut at = 0;
+    for word in text.split(is_joint) {
+        let is_id = word.iter().all(u8::is_ascii_hexdigit)
+            && (word.len() >= RANDOM_DIGITS_MIN || at > 0 && word.iter().any(u8::is_ascii_digit));
+        if is_id {
+            return at;
+        }
+        at += word.len() + 1;
+    }
+    let rest = text.get(1..).unwrap_or_default();
+    let end = rest.iter().position(u8::is_ascii_digit).or_else(|| Some(rest.iter().position(is_joint)? + 1));
+    end.map_or(text.len(), |end| end + 1)
 }
 
 fn resource_of(key: &[u8]) -> Option<&[u8]> {
@@ -43,11 +86,33 @@ mod tests {
             ("k8s/a", 0, "k8s/"),
             ("session:1:a", 0, "session:"),
             ("app/blob-17", 4, "app/blob-"),
+            ("job-af3e", 0, "job-"),
+            ("s3sync-17", 0, "s3sync-"),
+            ("6f1c2a9e-77b0-4c1d-9e55-0a1b2c3d4e5f", 0, ""),
+            ("my-app17", 0, "my-app"),
+            ("user_alice", 0, "user_"),
+            ("größe/1", 0, "größe/"),
+            ("über7", 0, "über"),
             ("color", 0, "color"),
             ("app/", 4, "app/"),
             ("", 0, ""),
         ] {
             assert_eq!(key_group(key.as_bytes(), shared), group.as_bytes(), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_binary_key_is_grouped_by_the_text_before_its_first_binary_byte() {
+        for (key, shared, group) in [
+            (&b"volume\xfd\x01/\0\0"[..], 0, &b"volume"[..]),
+            (b"vol2\xfdA:7", 0, b"vol2"),
+            (b"/fs/vol2\xfdA", 4, b"/fs/vol2"),
+            (b"t\x80\0\0", 0, b"t"),
+            (b"\x01users\0/", 0, b"\x01users"),
+            (b"\x02\xff\xfe", 0, b"\x02"),
+            (b"app:\xff/", 0, b"app:"),
+        ] {
+            assert_eq!(key_group(key, shared), group, "{}", key.escape_ascii());
         }
     }
 }

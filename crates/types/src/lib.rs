@@ -15,7 +15,7 @@ pub mod types;
 pub mod internal {
     pub use crate::backoff::Backoff;
     pub use crate::health::{Finding, HealthReport, Severity};
-    pub use crate::key_group::key_group;
-    pub use crate::shown::{escaped, on_one_line, shortened, shown_key, shown_name};
+    pub use crate::key_group::{key_group, text_bytes};
+    pub use crate::shown::{escaped, on_one_line, shortened, shown_key, shown_message, shown_name};
     pub use crate::table::{Column, Table};
 }

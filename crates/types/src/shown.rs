@@ -56,6 +56,16 @@ pub fn shown_name(name: &str) -> String {
     shown_key(name.as_bytes())
 }
 
+/// Shortens an error that may repeat any part of a request, so that a response is never as large as what was wrong with it.
+#[must_use]
+pub fn shown_message(message: &str) -> String {
+    /// A path or URL in a hint must stay whole.
+    const WORD_CHARS_MAX: usize = 2 * NAME_CHARS_MAX;
+    const MESSAGE_CHARS_MAX: usize = 3_000;
+    let words: String = message.split_inclusive(' ').map(|word| shortened(word, WORD_CHARS_MAX)).collect();
+    shortened(&words, MESSAGE_CHARS_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,8 @@
 //! `kuberaft top`.
 
+mod cells;
 mod screen;
+mod tables;
 
 use std::io::{IsTerminal, stdout};
 use std::time::Duration;
@@ -17,7 +19,8 @@ use crate::client::internal::{TopReport, top};
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 const DETAILS: &str = "\
-Shows the last minute of the whole cluster, and needs an administrator. It refreshes on a terminal until Ctrl-C, and prints \
+Shows the last minute of the whole cluster, and needs an administrator. The first table ranks the clients by work: the CPU time \
+that they cause on all members. It refreshes on a terminal until Ctrl-C, and prints \
 once into a pipe or with -o json. A count marked with ~ is an estimate, and may be too low.
 
 Examples:

@@ -1,24 +1,16 @@
-//! Lays out the report of `top` as text.
-
-use std::cmp::Reverse;
+//! Lays out the tables of `top`, for a pipe or for a terminal of any size.
 
 use console::{style, truncate_str};
-use indicatif::{BinaryBytes, HumanCount};
-use kuberaft_types::internal::{Column, Table, on_one_line, shortened};
+use kuberaft_types::internal::on_one_line;
 
-use crate::client::internal::{TopClient, TopCounts, TopKeys, TopReport, TopRow, TopTable};
+use super::tables::{Room, first_ranks, holdings, hot_keys, members, rankings, slow, work};
+use crate::client::internal::TopReport;
 
-/// In the order of [`TopCounts::to_array`].
-const MEASURES: [&str; TopCounts::MEASURES] =
-    ["REQUESTS", "BYTES", "SCANNED ROWS", "ERRORS", "WATCH EVENTS", "OPEN WATCHES"];
-const REQUESTS: usize = 0;
-const BYTES: usize = 1;
-const SCANNED: usize = 2;
 const TITLE: &str = "The last minute. ~ marks an estimate.";
 
 /// Returns all tables, for a pipe.
 pub(super) fn whole(report: &TopReport, limit: usize) -> String {
-    format!("{TITLE}\n\n{}", tables(report, limit, 120))
+    format!("{TITLE}\n\n{}", spacious(report, Room { rows: limit, client_chars: 120 }))
 }
 
 /// Returns the lines of one screen, with as many rows as fit. `failure` says why the report is out of date.
@@ -34,172 +26,45 @@ pub(super) fn fitted(
         |why| style(format!("Out of date: {}", on_one_line(why))).red().to_string(),
     );
     // The cursor takes a line.
-    let room = height.saturating_sub(1).max(2);
-    let text = |limit| format!("{title}\n\n{}", tables(report, limit, (width * 2 / 5).max(24)));
-    let fitting = (1..=limit).rev().map(text).find(|text| text.lines().count() <= room);
-    let text = fitting.unwrap_or_else(|| text(1).replace("\n\n", "\n"));
+    let lines_max = height.saturating_sub(1).max(2);
+    let room = |rows| Room { rows, client_chars: (width * 2 / 5).max(24) };
+    // A culprit is told by the gap to the next row, so rankings of one row are not worth their headings.
+    let spacious =
+        (limit.min(2)..=limit).rev().map(|rows| format!("{title}\n\n{}", spacious(report, room(rows))));
+    let compact = |rows| format!("{title}\n{}", compact(report, room(rows)));
+    let mut layouts = spacious.chain((1..=limit).rev().map(compact));
+    let text = layouts.find(|text| text.lines().count() <= lines_max).unwrap_or_else(|| compact(1));
     let mut lines: Vec<&str> = text.lines().collect();
-    if lines.len() > room {
-        lines.truncate(room - 1);
+    if lines.len() > lines_max {
+        lines.truncate(lines_max - 1);
         lines.push("For the rest: kuberaft top | less");
     }
     lines.into_iter().map(|line| truncate_str(line, width.max(3) - 1, "…").into_owned()).collect()
 }
 
-fn tables(report: &TopReport, limit: usize, client_chars: usize) -> String {
+fn spacious(report: &TopReport, room: Room) -> String {
     let tables = [
         members(report),
-        rankings(report, limit, client_chars),
-        hot_keys(report, limit),
-        slow(report, limit),
+        work(report, room),
+        holdings(report, room),
+        rankings(report, room),
+        hot_keys(report, room),
+        slow(report, room),
     ];
     tables.into_iter().filter(|table| !table.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
-fn bold(heading: &str) -> String {
-    style(heading).bold().to_string()
-}
-
-fn left(heading: &str) -> Column {
-    Column::left(bold(heading))
-}
-
-fn right(heading: &str) -> Column {
-    Column::right(bold(heading))
-}
-
-fn latency(micros: Option<u64>) -> String {
-    match micros {
-        None => "-".into(),
-        Some(micros @ ..9_900) => format!("{}.{} ms", micros.div_ceil(100) / 10, micros.div_ceil(100) % 10),
-        Some(micros) => format!("{} ms", HumanCount(micros.div_ceil(1_000))),
-    }
-}
-
-fn members(report: &TopReport) -> String {
-    let columns = ["READS", "P50", "P99", "WRITES", "P50", "P99", "FAILED", "LAG"].map(right);
-    let rows = report.members.iter().filter(|member| member.silent.is_none()).map(|member| {
-        let mut row = vec![on_one_line(&member.name) + if member.leader { " (leader)" } else { "" }];
-        for class in [member.reads, member.writes] {
-            row.extend([HumanCount(class.count).to_string(), latency(class.p50_us), latency(class.p99_us)]);
-        }
-        row.extend([member.failed, member.apply_lag].map(|count| HumanCount(count).to_string()));
-        row
-    });
-    let mut text = Table::new([left("MEMBER")].into_iter().chain(columns), rows).to_string();
-    text.extend(report.members.iter().filter_map(|member| {
-        Some(
-            on_one_line(&format!("Member {} is not included: {}", member.name, member.silent.as_ref()?))
-                + "\n",
-        )
-    }));
-    text
-}
-
-fn leaders<N>(table: &TopTable<N>, measure: usize, limit: usize) -> Vec<&TopRow<N>> {
-    let mut rows: Vec<_> = table.rows.iter().filter(|row| row.counts.to_array()[measure] > 0).collect();
-    rows.sort_by_key(|row| Reverse(row.counts.to_array()[measure]));
-    rows.truncate(limit);
-    rows
-}
-
-fn count<N>(row: &TopRow<N>, measure: usize) -> String {
-    let value = row.counts.to_array()[measure];
-    let mark = if row.estimated && value > 0 { "~" } else { "" };
-    if measure == BYTES {
-        format!("{mark}{}", BinaryBytes(value))
-    } else {
-        format!("{mark}{}", HumanCount(value))
-    }
-}
-
-fn client_name(user: Option<&str>, address: Option<impl ToString>, agent: Option<&str>) -> String {
-    let user = user.map_or_else(String::new, |user| format!("{user}@"));
-    let address = address.map_or_else(|| "unknown".into(), |address| address.to_string());
-    on_one_line(format!("{user}{address} {}", agent.unwrap_or_default()).trim_end())
-}
-
-fn keys_name(keys: &TopKeys, wildcard: &str) -> String {
-    match keys {
-        TopKeys::Key(key) => on_one_line(key),
-        TopKeys::Prefix(prefix) if prefix.is_empty() => "(all keys)".into(),
-        TopKeys::Prefix(prefix) => on_one_line(prefix) + wildcard,
-    }
-}
-
-/// For each measure, the leading clients beside the leading prefixes. It is one table, so that the columns line up.
-fn rankings(report: &TopReport, limit: usize, client_chars: usize) -> String {
-    let mut rows = Vec::new();
-    for (measure, heading) in MEASURES.into_iter().enumerate() {
-        let clients = leaders(&report.clients, measure, limit);
-        let prefixes = leaders(&report.prefixes, measure, limit);
-        for rank in 0..clients.len().max(prefixes.len()) {
-            if rank == 0 {
-                rows.extend([Vec::new(), [heading, "CLIENT", "│", heading, "PREFIX"].map(bold).to_vec()]);
-            }
-            let client = clients.get(rank).map(|row| {
-                let TopClient { user, address, user_agent } = &row.name;
-                let name = client_name(user.as_deref(), *address, user_agent.as_deref());
-                [count(row, measure), truncate_str(&name, client_chars, "…").into_owned()]
-            });
-            let prefix = prefixes.get(rank).map(|row| [count(row, measure), keys_name(&row.name, "")]);
-            rows.push(
-                client
-                    .unwrap_or_default()
-                    .into_iter()
-                    .chain(["│".into()])
-                    .chain(prefix.unwrap_or_default())
-                    .collect(),
-            );
-        }
-    }
-    if rows.is_empty() {
-        return "No client has sent a request.\n".into();
-    }
-    let columns =
-        [Column::right(""), Column::left(""), Column::left(""), Column::right(""), Column::left("")];
-    Table::new(columns, rows.into_iter().skip(1)).to_string()
-}
-
-fn hot_keys(report: &TopReport, limit: usize) -> String {
-    let mut rows = leaders(&report.keys, REQUESTS, limit);
-    // A key can be costly without being asked for often.
-    for row in [BYTES, SCANNED].into_iter().flat_map(|measure| leaders(&report.keys, measure, 1)) {
-        if rows.iter().all(|known| known.name != row.name) {
-            rows.push(row);
-        }
-    }
-    if rows.is_empty() {
-        return String::new();
-    }
-    let shown = [REQUESTS, BYTES, SCANNED];
-    let columns = shown.map(|measure| right(MEASURES[measure])).into_iter().chain([left("KEY OR RANGE")]);
-    let cells = |row: &TopRow<TopKeys>| {
-        shown.map(|measure| count(row, measure)).into_iter().chain([keys_name(&row.name, "*")])
-    };
-    Table::new(columns, rows.into_iter().map(cells)).to_string()
-}
-
-fn slow(report: &TopReport, limit: usize) -> String {
-    if report.slow.is_empty() {
-        return "No request was slow.\n".into();
-    }
-    let columns = [right("SLOWEST")]
-        .into_iter()
-        .chain(["STAGE", "MEMBER", "REQUEST", "KEYS", "CLIENT", "STATUS"].map(left));
-    let rows = report.slow.iter().take(limit).map(|slow| {
-        let cells: [&str; _] = [
-            &format!("{} ms", HumanCount(slow.took_ms)),
-            &slow.stage,
-            &slow.member,
-            slow.request.trim_start_matches("/etcdserverpb.").trim_end_matches("/{key}"),
-            &shortened(slow.keys.as_deref().unwrap_or("-"), 80),
-            &client_name(slow.user.as_deref(), slow.address, slow.user_agent.as_deref()),
-            &slow.status,
-        ];
-        cells.map(on_one_line)
-    });
-    Table::new(columns, rows).to_string()
+/// Most rows go to the work. The slowest requests are often only its victims.
+fn compact(report: &TopReport, room: Room) -> String {
+    let half = Room { rows: room.rows.div_ceil(2), ..room };
+    [
+        members(report),
+        work(report, room),
+        holdings(report, half),
+        first_ranks(report, room),
+        slow(report, half),
+    ]
+    .concat()
 }
 
 #[cfg(test)]
@@ -207,19 +72,88 @@ mod tests {
     use console::measure_text_width;
 
     use super::*;
+    use crate::client::internal::{
+        MemberLatency, SlowRequest, TopCause, TopClient, TopCounts, TopHolding, TopRow,
+    };
+
+    fn busy(client: &TopClient) -> TopReport {
+        let counts = TopCounts {
+            work_us: 9,
+            requests: 1,
+            bytes: 2,
+            scanned_rows: 3,
+            errors: 4,
+            watch_events: 5,
+            watchers: 6,
+        };
+        let request = "/etcdserverpb.Maintenance/HashKV".to_owned();
+        let slow = SlowRequest {
+            took_ms: 12_345,
+            stage: "read_index".into(),
+            request: request.clone(),
+            keys: Some("k".repeat(99)),
+            user: client.user.clone(),
+            address: client.address.map(|address| (address, 50_000).into()),
+            user_agent: client.user_agent.clone(),
+            ..SlowRequest::default()
+        };
+        let mut report = TopReport {
+            members: vec![MemberLatency::default(); 3],
+            causes: vec![TopCause {
+                client: client.clone(),
+                request,
+                prefix: Some("orders/".into()),
+                work_us: 9,
+            }],
+            holdings: vec![
+                TopHolding {
+                    client: client.clone(),
+                    connections: 900,
+                    streams: 0,
+                    memory_bytes: 1
+                };
+                9
+            ],
+            slow: vec![slow; 9],
+            ..TopReport::default()
+        };
+        report.clients.rows = vec![TopRow { name: client.clone(), counts, estimated: true }; 9];
+        report
+    }
 
     #[test]
     fn a_screen_of_any_size_is_not_overrun_and_a_usual_one_has_every_ranking() {
-        let mut report = TopReport::default();
-        let counts =
-            TopCounts { requests: 1, bytes: 2, scanned_rows: 3, errors: 4, watch_events: 5, watchers: 6 };
-        let name = TopClient { user_agent: Some("\x1b[2J\n".repeat(99)), ..TopClient::default() };
-        report.clients.rows = vec![TopRow { name, counts, estimated: true }; 9];
+        let report = busy(&TopClient { user_agent: Some("\x1b[2J\n".repeat(99)), ..TopClient::default() });
         for (height, width) in [(3, 3), (10, 40), (24, 80), (70, 200)] {
             let lines = fitted(&report, None, 5, height, width);
             assert!(lines.len() < height && lines.iter().all(|line| measure_text_width(line) < width));
             let text = lines.concat();
             assert!(!text.contains("\x1b[2J") && (height < 24 || text.contains("~6")), "{text}");
         }
+    }
+
+    #[test]
+    fn clients_that_are_small_by_themselves_get_a_row_together_if_they_outweigh_the_first() {
+        let mut report = busy(&TopClient::default());
+        for (total_us, has_row) in [(54, false), (55, true)] {
+            report.clients.total.work_us = total_us;
+            assert_eq!(whole(&report, 5).contains("(all other clients)"), has_row);
+        }
+    }
+
+    #[test]
+    fn on_80_by_24_each_row_shows_who_it_is_and_the_work_has_several() {
+        let client = TopClient {
+            user: Some("system:serviceaccount:reporting:nightly".into()),
+            address: Some([10, 244, 120, 217].into()),
+            user_agent: Some("report-job/1.2.3 grpc-go/1.71.0".into()),
+        };
+        let lines = fitted(&busy(&client), None, 5, 24, 80);
+        let count =
+            |parts: &[&str]| lines.iter().filter(|line| parts.iter().all(|part| line.contains(part))).count();
+        let who = ":nightly@10.244.120.217 report-job";
+        let counts =
+            [&[who, "Maintenance/HashKV", "orders/"][..], &[who, " 900 "], &[who, "12,345 ms"], &[who, "│"]];
+        assert_eq!(counts.map(count), [4, 2, 2, 6], "{}", lines.join("\n"));
     }
 }

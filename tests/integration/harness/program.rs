@@ -21,7 +21,8 @@ pub(crate) fn program(wrapper: &[String], directory: &Path) -> Command {
 /// Whether no thread of a process can run. The state follows the name, which is in parentheses.
 fn has_stopped(id: Pid) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{}/task", id.as_raw_nonzero())).into_iter().flatten();
-    let mut stats = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+    let mut stats =
+        threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("stat")).ok());
     stats.all(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['T', 't', 'Z', 'X'])))
 }
 

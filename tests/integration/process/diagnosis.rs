@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{Cluster, Folder, fail, succeed};
+use crate::harness::{Cluster, Folder, fail, succeed, until};
 
 /// Returns the lines of the output, with single spaces.
 fn lines(cluster: &Cluster, line: &str) -> Vec<String> {
@@ -56,7 +56,7 @@ fn a_delete_of_more_keys_than_a_page_holds_is_listed_and_its_undo_is_previewed()
     for at in 0..9 {
         node.put(&format!("app/{at:04}"), vec![0; 1 << 20]).unwrap();
     }
-    assert_eq!(lines(&cluster, "du --history --prefix app/")[1], "8.79 KiB 1,000 app/0[0-9]*");
+    assert_eq!(lines(&cluster, "du --history --prefix app/")[1], "8.79 KiB 1,000 app/0*");
     let last = node.put("app/0009", "v").unwrap().revision;
     assert_eq!(lines(&cluster, "history --prefix app/ --deleted"), deletes);
     assert_eq!(lines(&cluster, "history --prefix app/").len(), 10_210);
@@ -112,4 +112,78 @@ fn a_mistake_gets_a_short_message_that_leads_on() {
     let help = succeed(folder.path(), &["serve", "-h"]);
     assert!(help.lines().count() <= 40 && help.contains("--data-dir"), "{help}");
     assert!(succeed(folder.path(), &["serve", "--help"]).contains("--pre-vote"));
+}
+
+#[test]
+fn du_tells_applications_apart_below_a_leading_slash_and_among_binary_keys() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    for key in ["/registry/pods/a/1", "/registry/pods/b/1", "/registry/leases/1"] {
+        node.put(key, "").unwrap();
+    }
+    assert_eq!(
+        lines(&cluster, "du")[1..],
+        ["36 B 2 /registry/pods/", "18 B 1 /registry/leases/", "54 B 3 (total)"]
+    );
+    node.put("/calico/a/b", "").unwrap();
+    // The last byte of the second key is a slash.
+    for key in ["dm9sMf0B", "dm9sMf0v", "dm9sMf0C", "dm9sMv0B", "dm9sMv0C"] {
+        assert_eq!(node.call_etcd("kv/put", &json!({ "key": key })).0, 200);
+    }
+    let rows = ["54 B 3 /registry/", "18 B 3 vol1*", "12 B 2 vol2*", "11 B 1 /calico/", "95 B 9 (total)"];
+    assert_eq!(lines(&cluster, "du")[1..], rows);
+    assert_eq!(lines(&cluster, "du --depth 1")[1], "65 B 4 /");
+}
+
+#[test]
+fn leases_that_fill_the_quota_are_named_by_status_du_and_the_finding() {
+    let cluster = Cluster::start_with(1, &["--quota-bytes=4KiB"]);
+    let node = &cluster.nodes[0];
+    until("the quota is set", || node.metric::<u64>("kuberaft_kv_quota_bytes").filter(|bytes| *bytes > 0));
+    let grant = |_: &usize| node.call_etcd("lease/grant", &json!({ "TTL": 3600 })).0 == 200;
+    let named = format!("{} leases take", (0..1_000).take_while(grant).count());
+    let status = lines(&cluster, "status -o table");
+    for start in ["Revision ", "Detail: "] {
+        assert!(status.iter().any(|line| line.starts_with(start) && line.contains(&named)), "{status:#?}");
+    }
+    assert!(!status.concat().to_lowercase().contains("delete keys"), "{status:#?}");
+    assert!(String::from_utf8(cluster.command(&["du"]).stderr).unwrap().contains(&named));
+}
+
+#[test]
+fn an_error_shows_the_users_text_as_it_was_spelled_and_shortens_it() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    for long in ["x".repeat(6_000), "x y".repeat(2_000)] {
+        let encoded = long.replace(' ', "%20");
+        let responses = [
+            node.fetch(&format!("/v1/kv?{encoded}=1")),
+            node.fetch(&format!("/v1/leases/{encoded}")),
+            node.call_etcd("kv/range", &json!({ "sort_order": long })),
+            node.call_etcd("kv/range", &json!({ "limit": long })),
+        ];
+        for (status, body) in responses {
+            assert!(status == 400 && body.len() < 1_000, "{status} {body}");
+        }
+    }
+    let refused = cluster.command(&["member", "remove", r"CORP\größe"]);
+    let said = String::from_utf8(refused.stderr).unwrap();
+    assert!(said.contains(r#""CORP\größe""#), "{said}");
+}
+
+#[test]
+fn du_looks_below_a_common_name_and_keeps_a_group_of_many_small_keys() {
+    let cluster = Cluster::start(1);
+    let put = |key: &str, bytes: usize| cluster.nodes[0].put(key, vec![0; bytes]).unwrap();
+    for key in ["prod:billing:1", "prod:billing:2", "prod:search:1", "prod:search:a/b"] {
+        put(key, 0);
+    }
+    assert_eq!(
+        lines(&cluster, "du")[1..],
+        ["28 B 2 prod:billing:*", "28 B 2 prod:search:*", "56 B 4 (total)"]
+    );
+    for letter in 'a'..='k' {
+        put(&letter.to_string(), 99);
+    }
+    assert_eq!(lines(&cluster, "du")[11..13], ["56 B 4 prod:*", "100 B 1 (other)"]);
 }

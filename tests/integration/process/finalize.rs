@@ -107,8 +107,20 @@ fn released_levels_rise_at_once_and_new_ones_when_the_time_is_up() {
 }
 
 #[test]
-fn a_new_cluster_starts_at_the_highest_level() {
-    all_say(&Cluster::start_with(1, &[NEW, "--finalize-after=manual"]), 1000, "is not possible");
+fn a_new_cluster_starts_at_the_highest_level_and_its_status_says_nothing_of_a_rollback() {
+    let mut cluster = Cluster::start_with(1, &[NEW, "--finalize-after=manual"]);
+    for _ in 0..2 {
+        let status = until("the level has risen", || {
+            let status: Value = serde_json::from_str(&cluster.nodes[0].fetch("/v1/status").1).unwrap();
+            (status["rollback"]["possible"] == false).then_some(status)
+        });
+        assert_eq!(status["cluster_feature_level"], 1000);
+        assert_eq!(cluster.nodes[0].metric("kuberaft_rollback_possible"), Some(0));
+        let table = String::from_utf8(cluster.command(&["status", "-o", "table"]).stdout).unwrap();
+        assert!(table.contains("Revision") && !table.contains("rollback"), "{table}");
+        cluster.nodes[0].restart();
+        cluster.ready();
+    }
 }
 
 #[test]

@@ -49,10 +49,9 @@ impl<'a> Culprit<'a> {
     /// Returns once the response has begun.
     fn http(&self, line: &str, body: &str) -> TcpStream {
         let Self { agent, token, .. } = self;
-        let head = format!(
-            "Host: x\r\nUser-Agent: {agent}\r\nAuthorization: Bearer {token}\r\nContent-Length: {}",
-            body.len()
-        );
+        let login =
+            if token.is_empty() { String::new() } else { format!("Authorization: Bearer {token}\r\n") };
+        let head = format!("Host: x\r\nUser-Agent: {agent}\r\n{login}Content-Length: {}", body.len());
         let mut stream = TcpStream::connect(self.node.client.address()).unwrap();
         stream.write_all(format!("{line} HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes()).unwrap();
         stream.read_exact(&mut [0]).unwrap();
@@ -218,7 +217,7 @@ fn a_write_that_waits_for_a_stalled_member_is_named_in_top_and_in_the_log_but_no
         let at = format!("--endpoints {}", node.client.address());
         assert!(node.fetch("/set?key=culprit&value=private&timeout=1s").0 >= 500);
         let top = run(&cluster, &format!("top {at}"));
-        let slow = top.lines().find(|line| line.contains("GET /set")).unwrap_or_else(|| panic!("{top}"));
+        let slow = top.lines().rfind(|line| line.contains("GET /set")).unwrap_or_else(|| panic!("{top}"));
         assert!(
             slow.contains(" commit ") && slow.contains("key \"culprit\"") && top.contains("is not included"),
             "{top}"
@@ -244,4 +243,74 @@ fn a_write_that_waits_for_a_stalled_member_is_named_in_top_and_in_the_log_but_no
         assert_eq!(files["logs/1-log"], files["logs/2-log"]);
         assert!(files.values().all(|text| !text.contains("culprit")));
     }
+}
+
+fn report_of(cluster: &Cluster) -> Value {
+    serde_json::from_str(&run(cluster, "top --limit 20 -o json")).unwrap()
+}
+
+fn row_of<'a>(rows: &'a Value, agent: &str) -> &'a Value {
+    let found = rows.as_array().unwrap().iter().find(|row| row["user_agent"] == agent);
+    found.unwrap_or_else(|| panic!("{agent}: {rows}"))
+}
+
+/// Sends a request, and reads its response to the end.
+fn ask_as(node: &Node, agent: &str, line: &str, body: &str) -> Vec<u8> {
+    let mut stream = TcpStream::connect(node.client.address()).unwrap();
+    let head =
+        format!("Host: x\r\nUser-Agent: {agent}\r\nConnection: close\r\nContent-Length: {}", body.len());
+    stream.write_all(format!("{line} HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes()).unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).unwrap();
+    response
+}
+
+#[test]
+fn hashes_backups_and_scrapes_are_work_of_their_clients() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let rows: Vec<_> =
+        (0..KEYS).map(|at| json!({ "key": format!("row/{at}"), "value": "x".repeat(300) })).collect();
+    std::fs::write(cluster.directory.path().join("rows"), json!(rows).to_string()).unwrap();
+    run(&cluster, "import rows");
+    let jobs = [
+        ("hash", "POST /v3/maintenance/hashkv", "{}", "/etcdserverpb.Maintenance/HashKV"),
+        ("backup", "GET /v1/snapshot", "", "GET /v1/snapshot"),
+        ("scrape", "GET /metrics", "", "GET /metrics"),
+        ("read", "GET /v1/kv/row/1", "", "GET /v1/kv/{key}"),
+    ];
+    for (agent, line, body, _) in jobs.iter().cycle().take(3 * jobs.len()) {
+        assert!(ask_as(node, agent, line, body).starts_with(b"HTTP/1.1 200"), "{line}");
+    }
+    let report = report_of(&cluster);
+    for (agent, _, _, method) in jobs {
+        assert!(row_of(&report["clients"]["rows"], agent)["work_us"].as_u64() > Some(0), "{report}");
+        assert_eq!(row_of(&report["causes"], agent)["request"], method);
+    }
+    assert_eq!(row_of(&report["causes"], "read")["prefix"], "row/");
+    assert_eq!(row_of(&report["clients"]["rows"], "hash")["scanned_rows"], 3 * KEYS);
+    assert!(row_of(&report["clients"]["rows"], "backup")["bytes"].as_u64() > Some(3 * KEYS * 300));
+}
+
+#[test]
+fn leaked_connections_and_streams_are_shown_with_their_client() {
+    let cluster = Cluster::start(1);
+    let leak = |agent, line, count| {
+        let client = Culprit { node: &cluster.nodes[0], agent, token: String::new(), grpc: None };
+        (0..count).map(|_| client.http(line, "")).collect::<Vec<_>>()
+    };
+    let leaked = (leak("pool", "GET /healthz", 90), leak("events", "GET /v1/events", 7));
+    let report = report_of(&cluster);
+    assert_eq!(report["holdings"][0]["user_agent"], "pool", "{report}");
+    for (agent, connections, streams) in [("pool", 90, 0), ("events", 7, 7)] {
+        let held = row_of(&report["holdings"], agent);
+        assert_eq!((&held["connections"], &held["streams"]), (&json!(connections), &json!(streams)));
+    }
+    assert!(
+        run(&cluster, "top").lines().any(|line| line.contains(" 90 ") && line.ends_with("127.0.0.1 pool"))
+    );
+    drop(leaked);
+    until("nothing is held", || {
+        (!report_of(&cluster)["holdings"].to_string().contains("pool")).then_some(())
+    });
 }

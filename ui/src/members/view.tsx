@@ -32,7 +32,7 @@ export function MembersView() {
   const leader = leaderOf(known);
   const mayChange = allows.value?.administration;
   const obstacle = outage.value ?? (leader ? null : 'no leader is reporting');
-  const rollback = (leader?.status?.rollback ?? known.members.get(known.here ?? '')?.status?.rollback)?.summary;
+  const rollback = leader?.status?.rollback ?? known.members.get(known.here ?? '')?.status?.rollback;
   const showsActions = mayChange && !obstacle;
   return (
     <section aria-labelledby="members">
@@ -64,7 +64,7 @@ export function MembersView() {
           </tbody>
         </table>
       </div>
-      {isConnected.value && rollback && <p class="soft rollback">{rollback}</p>}
+      {isConnected.value && rollback && !rollback.settled && <p class="soft rollback">{rollback.summary}</p>}
       <output aria-live="polite">{told.value}</output>
       {!mayChange && identity.value.enabled && <p class="soft">Only users with the role <code>root</code> can change members.</p>}
       {mayChange === false && !identity.value.enabled && <p class="soft">To change members, open the client port as an administrator, or from the node’s own machine (for example through a port-forward).</p>}

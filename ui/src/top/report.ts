@@ -1,6 +1,7 @@
 // The response of `GET /v1/top`.
 
 export const MEASURES = {
+  work_us: 'Work',
   requests: 'Requests',
   bytes: 'Bytes',
   scanned_rows: 'Scanned rows',
@@ -26,6 +27,18 @@ export interface Table<Name> {
   rows: (Name & Record<Measure, number> & { estimated: boolean })[];
 }
 
+export interface Cause extends Client {
+  /** Empty for connections that have sent no request. */
+  request: string;
+  prefix: string | null;
+}
+
+export interface Holding extends Client {
+  connections: number;
+  streams: number;
+  memory_bytes: number;
+}
+
 export interface Percentiles {
   count: number;
   p50_us: number | null;
@@ -49,4 +62,6 @@ export interface Top {
   prefixes: Table<Keys>;
   keys: Table<Keys>;
   slow: Slow[];
+  causes: Cause[];
+  holdings: Holding[];
 }

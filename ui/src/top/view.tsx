@@ -7,11 +7,13 @@ import { visible } from '../keys/bytes';
 import { allows, identity, needsLogin } from '../login/session';
 import { LoginForm } from '../login/view';
 import { usePolled } from '../polling';
-import { type Client, type Keys, MEASURES, type Measure, type Percentiles, type Slow, type Table, type Top } from './report';
+import { type Cause, type Client, type Holding, type Keys, MEASURES, type Measure, type Percentiles, type Slow, type Table, type Top } from './report';
 
 const REFRESH_MS = 2_000;
 const ROWS = 5;
 const ALL = Object.keys(MEASURES) as Measure[];
+
+const FORMATS: Partial<Record<Measure, (value: number) => string>> = { bytes: size, work_us: (us) => latency(us / 1_000) };
 
 const STAGES: Record<string, string> = {
   admission: 'the check of its credentials',
@@ -35,23 +37,24 @@ export function TopView(): JSX.Element {
 }
 
 function Report(): JSX.Element {
-  const order = useSignal<Measure>('requests');
+  const order = useSignal<Measure>('work_us');
   const isPaused = useSignal(false);
   const { report, error } = usePolled<Top>(`/v1/top?limit=${ROWS}`, REFRESH_MS, isPaused.value);
   const sorting = { order: order.value, onOrder: (measure: Measure) => { order.value = measure; } };
   return (
     <>
       <div class="toolbar">
-        <p class="soft">The last minute of all members. Click a heading to sort. ~ marks an estimate, which may be too low.</p>
+        <p class="soft">The last minute of all members. Work is the CPU time that requests cause. Click a heading to sort. ~ marks an estimate, which may be too low.</p>
         <button type="button" onClick={() => { isPaused.value = !isPaused.value; }}>{isPaused.value ? 'Resume' : 'Pause'}</button>
       </div>
       {error && <p role="alert" class="bad">{`${report ? 'These tables are out of date' : 'Cannot load the tables'}: ${error}`}</p>}
       {report && (
         <>
           <Members members={report.members} />
-          <Ranking title="Clients" heading="Client" table={report.clients} name={clientName} measures={ALL} {...sorting} />
+          <Ranking title="Clients" heading="Client" table={report.clients} name={(client) => <>{clientName(client)}{mainCause(report.causes, client)}</>} measures={ALL} {...sorting} />
+          <Holdings holdings={report.holdings} />
           <Ranking title="Prefixes" heading="Prefix" table={report.prefixes} name={keysName} measures={ALL} {...sorting} />
-          <Ranking title="Hottest keys" heading="Key or range" table={report.keys} name={keysName} measures={ALL.filter((one) => one !== 'watch_events')} {...sorting} />
+          <Ranking title="Hottest keys" heading="Key or range" table={report.keys} name={keysName} measures={ALL.filter((one) => one !== 'watch_events' && one !== 'work_us')} {...sorting} />
           <SlowRequests requests={report.slow} />
         </>
       )}
@@ -69,7 +72,14 @@ function Panel({ title, empty, children }: { title: string; empty: string | fals
 }
 
 function clientName({ user, address, user_agent: agent }: Client): JSX.Element {
-  return <><bdi>{visible(`${user === null ? '' : `${user}@`}${address ?? 'unknown'}`)}</bdi> <bdi class="soft">{visible(agent ?? '')}</bdi></>;
+  return <><bdi>{visible(`${user === null ? '' : `${user}@`}${address ?? '*'}`)}</bdi> <bdi class="soft">{visible(agent ?? '')}</bdi></>;
+}
+
+const methodName = (request: string): string => request.replace(/^\/\w+pb\.|\/\{key\}$/, '');
+
+function mainCause(causes: Cause[], { user, address, user_agent: agent }: Client): JSX.Element | undefined {
+  const cause = causes.find((one) => one.user === user && one.address === address && one.user_agent === agent);
+  return cause && <div class="soft">{cause.request === '' ? 'Only connects' : `Mainly ${methodName(cause.request)}`} {cause.prefix !== null && keysName({ prefix: cause.prefix })}</div>;
 }
 
 function keysName({ key, prefix }: Keys): JSX.Element {
@@ -90,14 +100,16 @@ function Ranking<Name>({ title, heading, table, name, measures, order, onOrder }
   const leads = (value: number, measure: Measure): boolean => value > 0 && table.rows.every((row) => row[measure] <= value);
   // The leader of each column stays in view, whatever the order.
   const leaders = new Set(measures.map((measure) => table.rows.find((row) => leads(row[measure], measure))));
-  const rows = table.rows.toSorted((a, b) => b[order] - a[order]).filter((row, at) => at < ROWS || leaders.has(row));
+  // Keys have no work of their own.
+  const sorted = measures.includes(order) ? order : 'requests';
+  const rows = table.rows.toSorted((a, b) => b[sorted] - a[sorted]).filter((row, at) => at < ROWS || leaders.has(row));
   return (
     <Panel title={title} empty={rows.length === 0 && 'Nothing was requested.'}>
       <thead>
         <tr>
           <th scope="col">{heading}</th>
           {measures.map((measure) => (
-            <th key={measure} scope="col" class="number" aria-sort={measure === order ? 'descending' : undefined}>
+            <th key={measure} scope="col" class="number" aria-sort={measure === sorted ? 'descending' : undefined}>
               <button type="button" onClick={() => onOrder(measure)}>{MEASURES[measure]}</button>
             </th>
           ))}
@@ -109,9 +121,25 @@ function Ranking<Name>({ title, heading, table, name, measures, order, onOrder }
             <th scope="row">{name(row)}</th>
             {measures.map((measure) => (
               <td key={measure} class={`number ${leads(row[measure], measure) ? 'leads' : ''}`}>
-                {row[measure] === 0 ? '–' : `${row.estimated ? '~' : ''}${(measure === 'bytes' ? size : whole)(row[measure])}`}
+                {row[measure] === 0 ? '–' : `${row.estimated ? '~' : ''}${(FORMATS[measure] ?? whole)(row[measure])}`}
               </td>
             ))}
+          </tr>
+        ))}
+      </tbody>
+    </Panel>
+  );
+}
+
+function Holdings({ holdings }: { holdings: Holding[] }): JSX.Element {
+  return (
+    <Panel title="Held now" empty={holdings.length === 0 && 'No client is connected.'}>
+      <thead><tr><th scope="col">Client</th>{['Memory', 'Connections', 'Streams'].map((heading) => <th key={heading} scope="col" class="number">{heading}</th>)}</tr></thead>
+      <tbody>
+        {holdings.map((held, at) => (
+          <tr key={at}>
+            <th scope="row">{clientName(held)}</th>
+            {[size(held.memory_bytes), whole(held.connections), whole(held.streams)].map((text, column) => <td key={column} class="number">{text}</td>)}
           </tr>
         ))}
       </tbody>
@@ -147,7 +175,7 @@ function SlowRequests({ requests }: { requests: Slow[] }): JSX.Element {
       <tbody>
         {requests.map((slow, at) => (
           <tr key={at}>
-            <th scope="row">{slow.request.replace(/^\/etcdserverpb\.|\/\{key\}$/, '')} <code><bdi>{visible(slow.keys ?? '')}</bdi></code></th>
+            <th scope="row">{methodName(slow.request)} <code><bdi>{visible(slow.keys ?? '')}</bdi></code></th>
             <td>{latency(slow.took_ms)}</td>
             <td title={`It waited ${latency(slow.stage_ms)} for ${STAGES[slow.stage] ?? slow.stage}`}>{slow.stage}</td>
             <td class="text">{clientName(slow)}</td>

@@ -19,6 +19,12 @@ pub struct TopReport {
     pub keys: TopTable<TopKeys>,
     /// The slowest first.
     pub slow: Vec<SlowRequest>,
+    /// One for each row of `clients` whose work has a known cause.
+    #[serde(default)]
+    pub causes: Vec<TopCause>,
+    /// The most memory first.
+    #[serde(default)]
+    pub holdings: Vec<TopHolding>,
 }
 
 /// The rows that lead in at least one of their counts.
@@ -50,6 +56,8 @@ pub struct TopRow<N> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopCounts {
+    /// CPU time.
+    pub work_us: u64,
     pub requests: u64,
     pub bytes: u64,
     pub scanned_rows: u64,
@@ -60,13 +68,21 @@ pub struct TopCounts {
 }
 
 impl TopCounts {
-    pub const MEASURES: usize = 6;
+    pub const MEASURES: usize = 7;
 
     /// Returns the counts in the order of the fields.
     #[must_use]
     #[inline]
     pub fn to_array(self) -> [u64; Self::MEASURES] {
-        [self.requests, self.bytes, self.scanned_rows, self.errors, self.watch_events, self.watchers]
+        [
+            self.work_us,
+            self.requests,
+            self.bytes,
+            self.scanned_rows,
+            self.errors,
+            self.watch_events,
+            self.watchers,
+        ]
     }
 }
 
@@ -74,6 +90,7 @@ impl std::ops::AddAssign for TopCounts {
     #[inline]
     fn add_assign(&mut self, other: Self) {
         // No report of another member can make this panic.
+        self.work_us = self.work_us.wrapping_add(other.work_us);
         self.requests = self.requests.wrapping_add(other.requests);
         self.bytes = self.bytes.wrapping_add(other.bytes);
         self.scanned_rows = self.scanned_rows.wrapping_add(other.scanned_rows);
@@ -88,6 +105,29 @@ pub struct TopClient {
     pub user: Option<String>,
     pub address: Option<IpAddr>,
     pub user_agent: Option<String>,
+}
+
+/// The method that causes most of a client's work.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopCause {
+    #[serde(flatten)]
+    pub client: TopClient,
+    /// Empty for connections that have sent no request.
+    pub request: String,
+    /// Absent if the method has no keys, or if no prefix stands out.
+    pub prefix: Option<String>,
+    pub work_us: u64,
+}
+
+/// What a client holds now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopHolding {
+    #[serde(flatten)]
+    pub client: TopClient,
+    pub connections: u64,
+    /// Watch and event streams, waiting locks, and downloads of backups.
+    pub streams: u64,
+    pub memory_bytes: u64,
 }
 
 /// Escaped and shortened for display.

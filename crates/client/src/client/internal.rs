@@ -14,7 +14,7 @@ use super::connection::{
 };
 pub use super::diagnosis::{
     ChangePage, ChangesFrom, KeyChange, MemberLatency, Percentiles, SizeReport, SizeRow, SlowRequest,
-    TopClient, TopCounts, TopKeys, TopReport, TopRow, TopTable, changes, sizes, top,
+    TopCause, TopClient, TopCounts, TopHolding, TopKeys, TopReport, TopRow, TopTable, changes, sizes, top,
 };
 pub use super::silence::SilenceReporter;
 use super::wire::{ChangeResult, Consistency, StatusReport, StoreUsage};
@@ -29,10 +29,13 @@ pub struct RollbackReport {
     /// Present while a finalization is scheduled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finalizes_in_s: Option<u64>,
+    /// No rollback is possible, and the member has seen no upgrade since it started. Tools then leave the sentence out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub settled: bool,
 }
 
 /// How full one of the store's quotas is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaUsage {
     /// For people.
     pub name: String,
@@ -42,6 +45,17 @@ pub struct QuotaUsage {
     pub bytes: u64,
     /// The limit.
     pub quota_bytes: u64,
+    /// The number of leases.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub leases: u64,
+    /// Their part of `bytes`. Keys take the rest.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub lease_bytes: u64,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl QuotaUsage {
@@ -49,6 +63,32 @@ impl QuotaUsage {
     #[must_use]
     pub fn percent(&self) -> u64 {
         self.bytes.saturating_mul(100).checked_div(self.quota_bytes).unwrap_or(0)
+    }
+
+    /// Returns whether leases are worth naming. Writes resume once a tenth of the quota is free, so revoking them would be enough.
+    #[must_use]
+    pub fn has_many_leases(&self) -> bool {
+        self.lease_bytes > 0 && self.lease_bytes >= self.quota_bytes / 10
+    }
+
+    /// Says what takes the room and how to free it, in sentences without the last full stop.
+    #[must_use]
+    pub fn contents(&self) -> String {
+        let [keys_kib, leases_kib] =
+            [self.bytes.saturating_sub(self.lease_bytes), self.lease_bytes].map(|bytes| bytes >> 10);
+        let delete = "keys (see `kuberaft du`)";
+        if !self.has_many_leases() {
+            return format!("Keys take {keys_kib} KiB. Delete {delete}");
+        }
+        let or_keys = if self.bytes.saturating_sub(self.lease_bytes) >= self.quota_bytes / 10 {
+            format!(" or delete {delete}")
+        } else {
+            String::new()
+        };
+        format!(
+            "{} leases take {leases_kib} KiB, and keys {keys_kib} KiB. Revoke leases (see `kuberaft lease list`){or_keys}",
+            self.leases
+        )
     }
 }
 
@@ -76,6 +116,15 @@ pub struct StatusExtras {
 #[must_use]
 pub fn reporting_silence(cluster: ClusterClient, report: SilenceReporter) -> ClusterClient {
     cluster.reporting_silence(report)
+}
+
+/// Returns the fuller of the store's quotas, if a leader has set them.
+///
+/// # Errors
+/// The last one before the deadline.
+pub async fn quota_usage(cluster: &mut ClusterClient) -> Result<Option<QuotaUsage>, ClientError> {
+    let response = cluster.run(RequestKind::Read, |_| status_request()).await?;
+    parse_json::<StatusExtras>(&response).map(|extras| extras.quota)
 }
 
 /// Returns the node's whole status.

@@ -1,9 +1,12 @@
 //! JSON that people write, with errors in the terms of JSON and not of Rust or serde.
 
+use kuberaft_types::internal::{on_one_line, shortened, shown_name};
 use serde::de::DeserializeOwned;
 
 use super::nearest;
 use super::text::{EncodingError, text};
+
+const FOUND_CHARS_MAX: usize = 200;
 
 /// What serde calls a thing, and what a user does. Longer phrases come before their parts.
 const TERMS: [(&str, &str); 20] = [
@@ -47,7 +50,7 @@ pub fn json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
         let path = again.err().map(|error| error.path().to_string());
         let path =
             path.as_deref().map(|path| path.trim_end_matches(['.', '?'])).filter(|path| !path.is_empty());
-        let field = path.map_or_else(String::new, |path| format!("`{path}`: "));
+        let field = path.map_or_else(String::new, |path| format!("`{}`: ", shown_name(path)));
         JsonError::Content(format!("{field}{}", explain_json(&error)))
     })
 }
@@ -68,10 +71,12 @@ pub(super) fn cause(error: &serde_json::Error) -> String {
     let message = message.strip_suffix(&position).unwrap_or(&message);
     let term = TERMS.iter().find_map(|(term, plain)| Some(format!("{plain}{}", message.strip_prefix(term)?)));
     let message = term.unwrap_or_else(|| message.to_owned());
-    let Some((found, expected)) = message.rsplit_once(", expected ") else { return message };
+    // What was found is the user's text, within a few words.
+    let shown = |text: &str| shortened(&on_one_line(text), FOUND_CHARS_MAX);
+    let Some((found, expected)) = message.rsplit_once(", expected ") else { return shown(&message) };
     let hint = found.starts_with("unknown ").then(|| suggestion(found, expected)).flatten();
     let hint = hint.map_or_else(String::new, |name| format!(" (did you mean `{name}`?)"));
-    format!("{found}{hint}, expected {}", kind(expected))
+    format!("{}{hint}, expected {}", shown(found), kind(expected))
 }
 
 /// The name in backticks of `expected` that is closest to the one in `found`.

@@ -41,9 +41,9 @@ findings! {
     NoLeader "no_leader" Critical "runbooks/no-leader.md" "There is no leader."
         "Writes and linearizable reads fail until a majority elects one.";
     QuotaExceeded "quota_exceeded" Critical "runbooks/near-quota.md" "The store has reached its quota."
-        "New data is rejected. Delete keys, or raise --quota-bytes on all members.";
+        "New data is rejected. Free what takes the room, or raise --quota-bytes on all members.";
     MemoryQuotaExceeded "memory_quota_exceeded" Critical "runbooks/near-quota.md" "The store has reached its memory quota."
-        "New data is rejected. Delete keys, or give all members more memory and raise --memory-quota-bytes.";
+        "New data is rejected. Free what takes the room, or give all members more memory and raise --memory-quota-bytes.";
     AlarmRaised "alarm_raised" Critical "runbooks/near-quota.md" "An administrator has raised the NOSPACE alarm."
         "New data is rejected until “etcdctl alarm disarm” clears it.";
     Fenced "fenced" Critical "runbooks/fenced.md" "This cluster is fenced."
@@ -87,9 +87,9 @@ findings! {
     RepairBlocked "repair_blocked" Warning "runbooks/repair-blocked.md" "{} is damaged and cannot repair itself." "";
     PodStuck "pod_stuck" Warning "runbooks/member-down.md" "The pod of {} is stuck." "";
     NearQuota "near_quota" Warning "runbooks/near-quota.md" "The store is near its quota."
-        "At the quota, new data is rejected. Delete keys, or raise --quota-bytes on all members.";
+        "At the quota, new data is rejected. Free what takes the room, or raise --quota-bytes on all members.";
     NearMemoryQuota "near_memory_quota" Warning "runbooks/near-quota.md" "The store is near its memory quota."
-        "At the quota, new data is rejected. Delete keys, or give all members more memory and raise --memory-quota-bytes.";
+        "At the quota, new data is rejected. Free what takes the room, or give all members more memory and raise --memory-quota-bytes.";
     TenantNearQuota "tenant_near_quota" Warning "access.md" "A tenant is near its quota."
         "Writes that would exceed it are rejected. “kuberaft quota list” shows which one it is.";
     AccessNotApplied "access_not_applied" Warning "runbooks/access-not-applied.md" "The declared users and roles cannot be applied."

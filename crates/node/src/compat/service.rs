@@ -19,8 +19,8 @@ use crate::ledger::Holder;
 use crate::membership::internal::MemberSilence;
 use crate::membership::{AdminRequest, Administrator};
 use crate::service::{
-    Backup, Budget, Caller, DesiredAccess, MaintenanceOps, NATIVE_FORMAT, Service, Share, Watch, WatchStream,
-    millis,
+    Backup, Budget, Caller, DesiredAccess, MaintenanceOps, NATIVE_FORMAT, Permit, Service, Share, Watch,
+    WatchStream, millis,
 };
 use crate::types::{Consistency, LogIndex, NodeId, Revision};
 
@@ -116,7 +116,7 @@ impl Service {
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        self.keys().run_long_read(&Holder::default(), deadline, read).await.map_err(released)
+        self.keys().run_long_read(&Permit::default(), deadline, read).await.map_err(released)
     }
 
     /// Waits until this node holds all that was acknowledged before.
@@ -159,9 +159,9 @@ impl Service {
         &self,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
-        let holder = Holder::default();
+        let permit = Permit::default();
         self.maintenance()
-            .snapshot_by(&holder, NATIVE_FORMAT, Consistency::Linearizable, deadline)
+            .snapshot_by(&permit, NATIVE_FORMAT, Consistency::Linearizable, deadline)
             .await
             .map_err(released)
     }

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::ledger::{Budget, Holder, Share};
 use crate::time_slice::in_background;
+use crate::traffic::Payer;
 use crate::types::Password;
 
 /// The costs that bcrypt has. Each step doubles the time.
@@ -65,6 +66,7 @@ struct Miss {
     lane: OwnedMutexGuard<bool>,
     place: Share,
     verdict: oneshot::Sender<bool>,
+    payer: Payer,
 }
 
 /// A lock for each key, which exists while somebody holds it or waits for it.
@@ -108,7 +110,7 @@ impl Passwords {
     /// client anything.
     pub(crate) async fn verify(
         self: &Arc<Self>,
-        source: Option<IpAddr>,
+        (source, payer): (Option<IpAddr>, Payer),
         (password, hash): (&Password, Option<&Bytes>),
         has_missed: &AtomicBool,
         deadline: Instant,
@@ -135,13 +137,14 @@ impl Passwords {
                 lane,
                 place,
                 verdict,
+                payer,
             }));
             is_right.await.ok()
         };
         Box::pin(timeout_at(deadline, verifying)).await.ok().flatten().ok_or(Busy)
     }
 
-    async fn check(self: Arc<Self>, Miss { key, password, mut lane, place, verdict }: Miss) {
+    async fn check(self: Arc<Self>, Miss { key, password, mut lane, place, verdict, payer }: Miss) {
         let source_turn = self.sources.of(key.0).lock_owned().await;
         let hasher = self.hasher.lock().await;
         let (started, pair, hash, cost) =
@@ -152,7 +155,7 @@ impl Passwords {
         };
         // The pods of one application all log in at once, and the first has filled the cache by now.
         let is_right = !*lane && self.known.contains(&pair)
-            || spawn_blocking(|| in_background(matches)).await.unwrap_or(false);
+            || spawn_blocking(move || in_background(|| payer.measure(matches))).await.unwrap_or(false);
         if is_right {
             self.known.insert(pair);
             self.proven.insert(key);

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::jws::encode;
 use super::*;
 use crate::ledger::{Budget, Resource};
+use crate::traffic::Payer;
 use crate::types::{ClusterId, Password};
 
 const NOW: u64 = 1_000_000;
@@ -175,7 +176,12 @@ async fn one_address_with_many_wrong_passwords_does_not_keep_another_waiting() {
     let order = Mutex::new(Vec::new());
     let attempt = async |last: u8, password: Password| {
         let verified = passwords
-            .verify(Some([10, 0, 0, last].into()), (&password, Some(&hash)), &false.into(), deadline)
+            .verify(
+                (Some([10, 0, 0, last].into()), Payer::default()),
+                (&password, Some(&hash)),
+                &false.into(),
+                deadline,
+            )
             .await;
         order.lock().unwrap().push(verified.unwrap());
     };
@@ -183,11 +189,16 @@ async fn one_address_with_many_wrong_passwords_does_not_keep_another_waiting() {
     tokio::join!(biased; flood, attempt(2, right.clone()));
     assert_eq!(order.into_inner().unwrap().iter().position(|verified| *verified), Some(1));
     assert_eq!(
-        passwords.verify(None, (&right, Some(&hash)), &false.into(), Instant::now()).await,
+        passwords
+            .verify((None, Payer::default()), (&right, Some(&hash)), &false.into(), Instant::now())
+            .await,
         Ok(true),
         "it is remembered"
     );
-    assert_eq!(passwords.verify(None, (&right, None), &false.into(), deadline).await, Ok(false));
+    assert_eq!(
+        passwords.verify((None, Payer::default()), (&right, None), &false.into(), deadline).await,
+        Ok(false)
+    );
 }
 
 fn hasher(seed: &[u8]) -> Arc<Passwords> {
@@ -202,7 +213,12 @@ async fn a_guesser_that_does_not_wait_cannot_tell_the_right_password() {
         (passwords.hash(&right, deadline).await.unwrap(), passwords.hash(&right, deadline).await.unwrap());
     let attempt = async |from: &str, password, hash| {
         passwords
-            .verify(Some(source_of(from.parse().unwrap())), (password, Some(hash)), &false.into(), deadline)
+            .verify(
+                (Some(source_of(from.parse().unwrap())), Payer::default()),
+                (password, Some(hash)),
+                &false.into(),
+                deadline,
+            )
             .await
             .unwrap()
     };
@@ -213,7 +229,10 @@ async fn a_guesser_that_does_not_wait_cannot_tell_the_right_password() {
     assert_eq!(attempt("fd01::1", &right, &alice).now_or_never(), Some(true), "another host");
     let has_missed = false.into();
     let source = Some(source_of("fd00::1".parse().unwrap()));
-    assert_eq!(passwords.verify(source, (&right, Some(&alice)), &has_missed, deadline).await, Ok(true));
+    assert_eq!(
+        passwords.verify((source, Payer::default()), (&right, Some(&alice)), &has_missed, deadline).await,
+        Ok(true)
+    );
     assert!(has_missed.into_inner(), "after a wrong password, the right one goes through bcrypt, too");
     assert_eq!(attempt("fd00::1", &right, &alice).now_or_never(), Some(true));
 }

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::{Budget, Holder, Ledger, Resource, Share};
 use crate::service::{ErrorCode, RequestError};
+use crate::traffic::WorkTab;
 
 /// What a connection may hold of each resource without a charge: one stream with a long token.
 const FREE_BYTES: usize = 16 << 10;
@@ -25,6 +26,7 @@ pub(crate) struct ConnectionAccount {
     /// Why the connection must end.
     verdict: OnceLock<String>,
     closed: Notify,
+    pub(crate) work: WorkTab,
 }
 
 #[derive(Default)]
@@ -79,6 +81,7 @@ impl ConnectionAccount {
             balance,
             verdict: OnceLock::new(),
             closed: Notify::new(),
+            work: WorkTab::default(),
         })
     }
 

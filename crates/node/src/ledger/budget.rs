@@ -290,6 +290,11 @@ impl Budget {
         self.book().pools.sizes.of(Pool::Common)
     }
 
+    /// Returns everybody who has a share, with its amount.
+    pub(super) fn holders(&self) -> Vec<(Holder, usize)> {
+        self.book().pools.holders().collect()
+    }
+
     pub(super) fn usage(&self) -> Usage {
         let Pools { sizes, used, .. } = self.book().pools;
         let refusals = self.0.refusals.load(Ordering::Relaxed);

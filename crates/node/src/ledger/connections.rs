@@ -76,7 +76,15 @@ impl PortConnections {
     pub(crate) fn new(ledger: &Ledger, max: u32) -> Arc<Self> {
         let (max, budget) = ((max as usize).max(1), ledger.of(Resource::Connections).shared());
         budget.change_bound(|others| others + max);
-        Arc::new(Self { max, budget, open: Mutex::default(), freed: Notify::new() })
+        let port = Arc::new(Self { max, budget, open: Mutex::default(), freed: Notify::new() });
+        let mut ports = ledger.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        ports.retain(|other| other.strong_count() > 0);
+        ports.push(Arc::downgrade(&port));
+        port
+    }
+
+    pub(super) fn accounts(&self) -> Vec<Arc<ConnectionAccount>> {
+        self.open().values().map(|connection| Arc::clone(&connection.account)).collect()
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<u64, PortConnection>> {

@@ -5,6 +5,7 @@
 
 mod account;
 mod budget;
+mod census;
 mod connections;
 mod holder;
 mod pools;
@@ -14,8 +15,8 @@ mod tests;
 mod total;
 
 use std::fmt::Write as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 
 pub(crate) use account::{ConnectionAccount, StreamCharge};
 pub use budget::{Budget, Share};
@@ -37,6 +38,7 @@ pub(crate) struct Ledger {
     budgets: Vec<Budget>,
     total: Arc<Total>,
     strangers: StrangerAccounts,
+    ports: Mutex<Vec<Weak<PortConnections>>>,
     numbers: AtomicU64,
     stream_memory_bytes: AtomicUsize,
 }
@@ -58,6 +60,7 @@ impl Ledger {
             budgets: Resource::ALL.map(budget).into(),
             total,
             strangers: StrangerAccounts::default(),
+            ports: Mutex::default(),
             // 0 is for a program that embeds the service.
             numbers: AtomicU64::new(1),
             stream_memory_bytes: AtomicUsize::new(0),

@@ -92,6 +92,10 @@ impl Pools {
         self.held.get(holder).copied().unwrap_or_default()
     }
 
+    pub(super) fn holders(&self) -> impl Iterator<Item = (Holder, usize)> {
+        self.held.iter().map(|(holder, held)| (holder.clone(), held.total()))
+    }
+
     /// The size of the common pool now. An empty one keeps its size, so that the largest request still gets its turn.
     fn common(&self) -> usize {
         let has_shrunk = self.is_short && self.used.of(Pool::Common) > 0;

@@ -10,6 +10,7 @@ use crate::client::internal::QuotaUsage;
 use crate::driver::internal::{SupervisedReplica, replica_facts};
 use crate::driver::{Handle, ReplicaStatus, unix_ms};
 use crate::kv::View;
+use crate::kv::internal::lease_bytes;
 use crate::tls::internal::certificate_expiry;
 use crate::types::NodeId;
 
@@ -111,7 +112,12 @@ impl HealthOps<'_> {
         ];
         for ((usage, is_exceeded), (near, full)) in usages.into_iter().zip(exceeded).zip(codes) {
             if is_exceeded || usage.percent() >= NEAR_QUOTA_PERCENT {
-                let detail = format!("{}% of {} KiB is used", usage.percent(), usage.quota_bytes >> 10);
+                let detail = format!(
+                    "{}% of {} KiB is used. {}",
+                    usage.percent(),
+                    usage.quota_bytes >> 10,
+                    usage.contents()
+                );
                 found.push(Condition::new(if is_exceeded { full } else { near }, &detail));
             }
         }
@@ -126,7 +132,8 @@ impl HealthOps<'_> {
     }
 }
 
-fn quotas(state: &View) -> [QuotaUsage; 2] {
+/// Returns the usage of the quota and of the memory quota.
+pub(super) fn quotas(state: &View) -> [QuotaUsage; 2] {
     [
         ("quota", "--quota-bytes", state.live_bytes(), state.quota()),
         ("memory quota", "--memory-quota-bytes", state.resident_bytes(), state.memory_quota()),
@@ -136,5 +143,7 @@ fn quotas(state: &View) -> [QuotaUsage; 2] {
         flag: flag.into(),
         bytes,
         quota_bytes: quota.map_or(0, |quota| quota.bytes),
+        leases: state.lease_count(),
+        lease_bytes: lease_bytes(state),
     })
 }

@@ -71,7 +71,14 @@ impl LifecycleOps<'_> {
                 self.0.budget(Resource::Renewals).shared(),
             );
             self.0.meters.load.start(replica.clone(), self.0.metrics.clone());
-            Running { replica, members: MemberLinks { administrator, listen_to }, watchers, leases }
+            let level_at_start = replica.status().configuration.feature_level;
+            Running {
+                replica,
+                members: MemberLinks { administrator, listen_to },
+                watchers,
+                leases,
+                level_at_start,
+            }
         });
         self.0.maintenance().follow_compactions();
         self.0.set_waiting(None);

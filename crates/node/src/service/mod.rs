@@ -115,7 +115,7 @@ pub mod internal {
 use crate::driver::Handle;
 use crate::ledger::{Ledger, Resource};
 use crate::metrics::Metrics;
-use crate::types::NodeId;
+use crate::types::{FeatureLevel, NodeId};
 use access::Authenticator;
 use kuberaft_runtime::internal::MemberUrls;
 use leases::LeaseKeeper;
@@ -148,6 +148,8 @@ struct Running {
     members: MemberLinks,
     watchers: Arc<Watchers>,
     leases: LeaseKeeper,
+    /// The cluster's, as this node had stored it.
+    level_at_start: FeatureLevel,
 }
 
 /// What one node does for clients.

@@ -185,7 +185,7 @@ impl QueueOps<'_> {
         let place = self.acquire(permit, name, lease, value.clone()).await?;
         let (row, _) = self.read(permit, &place).await?;
         if let Some(row) = row
-            && self.0.keys().load_value(permit.holder(), row, self.0.step_deadline()).await?.value() != value
+            && self.0.keys().load_value(permit, row, self.0.step_deadline()).await?.value() != value
         {
             // It was in the queue before, with another value.
             self.proclaim(permit, &place, value).await?;
@@ -264,7 +264,7 @@ impl ElectionObserver {
             if let Some(leader) = self.leaders.pop_front() {
                 return Ok(service
                     .keys()
-                    .load_value(self.watch.permit().holder(), leader, service.step_deadline())
+                    .load_value(self.watch.permit(), leader, service.step_deadline())
                     .await?);
             }
             let delivery = self.watch.next_audited(service).await?.ok_or(QueueError::Stopped)?;

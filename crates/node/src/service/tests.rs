@@ -40,7 +40,7 @@ fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Command {
 async fn snapshot_of(service: &Service) -> Result<Backup<impl Sized + use<>>, RequestError> {
     service
         .maintenance()
-        .snapshot_by(&Holder::default(), NATIVE_FORMAT, Consistency::Linearizable, soon())
+        .snapshot_by(&Permit::default(), NATIVE_FORMAT, Consistency::Linearizable, soon())
         .await
 }
 
@@ -115,6 +115,22 @@ async fn a_refusal_says_what_is_wrong_whether_it_may_be_done_and_when_to_come_ag
             .0,
         None
     );
+}
+
+#[tokio::test]
+async fn a_compressed_write_that_comes_before_its_level_is_committed_is_proposed_again_as_it_was() {
+    let (service, replica) = started(ServiceSettings::default());
+    Arc::make_mut(&mut replica.status.write().unwrap().configuration).feature_level =
+        crate::kv::internal::COMPRESSION_LEVEL;
+    replica.refuse(Some(Refusal::not_applied(RefusalReason::ClusterVersion)));
+    // This replica refuses the plain entry too, after which there is nothing left to try.
+    for (value, proposals) in [(vec![7; 4_096], 2), (vec![7; 16], 1)] {
+        let error = service.keys().write(&Permit::default(), put("a", value), soon()).await.unwrap_err();
+        assert_eq!(
+            (error.code(), replica.proposals.swap(0, Ordering::SeqCst)),
+            (ErrorCode::ClusterVersion, proposals)
+        );
+    }
 }
 
 #[tokio::test]

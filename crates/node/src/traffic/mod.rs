@@ -2,12 +2,14 @@
 //!
 //! A request collects its [notes](trace) while it runs. They are then added to three [sketches](sketch), of clients, prefixes
 //! and keys. A sketch cannot forget, so there is a set for every ten seconds, and a report [merges](merge) the last six.
+//! CPU time is measured apart from the requests, as [work], and a fourth sketch tells which method and prefix have caused it.
 
 mod merge;
 mod sketch;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod work;
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -16,13 +18,15 @@ use std::time::Duration;
 use kuberaft_types::internal::key_group;
 use tokio::time::Instant;
 
-use crate::client::internal::{SlowRequest, TopCounts, TopKeys, TopReport};
+use crate::client::internal::{SlowRequest, TopCause, TopCounts, TopKeys, TopReport};
 use crate::kv::RowChange;
 pub(crate) use merge::merged;
 pub(crate) use sketch::LEADERS;
 use sketch::Sketch;
 use trace::{ClientName, cut, shown_text};
-pub(crate) use trace::{KeysName, RequestNotes, RequestStage, RequestTrace, scanned_rows};
+pub(crate) use trace::{KeysName, RequestName, RequestNotes, RequestStage, RequestTrace, scanned_rows};
+use work::SETTLED_US;
+pub(crate) use work::{Payer, WorkTab, thread_time};
 
 const SLOT: Duration = Duration::from_secs(10);
 const SLOTS: usize = 6;
@@ -35,6 +39,8 @@ pub(crate) struct TrafficTables {
     clients: Sketch<ClientName>,
     prefixes: Sketch<Vec<u8>>,
     keys: Sketch<KeysName>,
+    /// By client, method and prefix. It counts only work.
+    causes: Sketch<(ClientName, RequestName, Option<Vec<u8>>)>,
     /// The slowest first.
     slow: Vec<SlowRequest>,
 }
@@ -49,26 +55,56 @@ impl TrafficTables {
 
     fn add_requests(&mut self, notes: &RequestNotes, requests: u64, errors: u64) {
         let bytes = notes.request_bytes + notes.response_bytes;
-        let whole =
-            TopCounts { requests, bytes, scanned_rows: notes.scanned_rows, errors, ..TopCounts::default() };
+        let work_us = notes.write_work_us();
+        let whole = TopCounts {
+            work_us,
+            requests,
+            bytes,
+            scanned_rows: notes.scanned_rows,
+            errors,
+            ..TopCounts::default()
+        };
         self.clients.add(&notes.client, whole);
+        // What a small write costs its connection is enough to name its method.
+        if work_us >= SETTLED_US {
+            self.add_cause(notes, work_us);
+        }
         // A transaction's values belong to their keys. Nobody knows whose the other bytes are, so they are split evenly.
-        let unassigned =
-            bytes.saturating_sub(notes.touched.iter().map(|touched| touched.written_bytes).sum());
-        for (at, touched) in notes.touched.iter().enumerate() {
-            let bytes = touched.written_bytes + unassigned / notes.touched.len() as u64;
-            let own = TopCounts { bytes, scanned_rows: touched.scanned_rows, ..whole };
+        let all = notes.uncounted();
+        let unassigned = bytes.saturating_sub(all.iter().map(|touched| touched.written_bytes).sum());
+        for (at, touched) in all.iter().enumerate() {
+            let bytes = touched.written_bytes + unassigned / all.len() as u64;
+            let own = TopCounts { work_us: 0, bytes, scanned_rows: touched.scanned_rows, ..whole };
             self.keys.add(&touched.name, own);
             let prefix = key_group(&touched.name.text, 0);
-            let is_counted = notes.touched[..at].iter().any(|other| key_group(&other.name.text, 0) == prefix);
+            let is_counted = all[..at].iter().any(|other| key_group(&other.name.text, 0) == prefix);
+            let own = TopCounts { work_us: if at == 0 { work_us } else { 0 }, ..own };
             self.prefixes
                 .add(prefix, if is_counted { TopCounts { requests: 0, errors: 0, ..own } } else { own });
         }
     }
 
+    #[cold]
+    fn add_cause(&mut self, notes: &RequestNotes, work_us: u64) {
+        let cause = (notes.client.clone(), notes.request, main_prefix(notes).map(<[u8]>::to_vec));
+        self.causes.add(&cause, TopCounts { work_us, ..TopCounts::default() });
+    }
+
     fn into_report(self) -> TopReport {
         let keys = |name: KeysName| if name.is_range { TopKeys::Prefix } else { TopKeys::Key }(shown_text(&name.text));
+        let causes = self.causes.into_table(|cause| cause).rows.into_iter().map(|row| {
+            let (client, RequestName { verb, path }, prefix) = row.name;
+            let prefix = prefix.map(|prefix| shown_text(&prefix));
+            TopCause {
+                client: client.shown(),
+                request: [verb, path].concat(),
+                prefix,
+                work_us: row.counts.work_us,
+            }
+        });
         TopReport {
+            causes: causes.collect(),
+            holdings: Vec::new(),
             members: Vec::new(),
             clients: self.clients.into_table(|client| client.shown()),
             prefixes: self.prefixes.into_table(|prefix| TopKeys::Prefix(shown_text(&prefix))),
@@ -76,6 +112,16 @@ impl TrafficTables {
             slow: self.slow,
         }
     }
+}
+
+/// Returns the prefix of the longest scan, or else of the first key.
+fn main_prefix(notes: &RequestNotes) -> Option<&[u8]> {
+    notes
+        .touched
+        .iter()
+        .rev()
+        .max_by_key(|touched| touched.scanned_rows)
+        .map(|touched| key_group(&touched.name.text, 0))
 }
 
 /// The slots with their ends, the oldest first. An idle member has none.
@@ -97,12 +143,26 @@ impl Traffic {
     /// Counts what was noted since the last call, and clears that. A stream calls it for each of its messages.
     pub(crate) fn count(&self, notes: &mut RequestNotes, requests: u64, errors: u64, now: Instant) {
         self.update(now, |tables| tables.add_requests(notes, requests, errors));
-        notes.touched.clear();
+        notes.is_counted = true;
+        notes.writes = 0;
         notes.widest = None;
         notes.request_bytes = 0;
         notes.response_bytes = 0;
         notes.scanned_rows = 0;
         notes.has_responded = true;
+    }
+
+    /// Counts measured work, and bytes that are sent long after a response has begun.
+    fn count_work(&self, trace: &RequestTrace, work_us: u64, bytes: u64) {
+        let Some(notes) = trace.notes().filter(|_| work_us + bytes > 0) else { return };
+        let counts = TopCounts { work_us, bytes, ..TopCounts::default() };
+        self.update(Instant::now(), |tables| {
+            tables.clients.add(&notes.client, counts);
+            if let Some(prefix) = main_prefix(&notes) {
+                tables.prefixes.add(prefix, counts);
+            }
+            tables.add_cause(&notes, work_us);
+        });
     }
 
     /// Counts changes that are delivered to one watcher.

@@ -5,7 +5,7 @@
 //! without credit go. A purge takes the same amount from more than `LEADERS` names, so no name ever loses as much as
 //! `total / LEADERS`, and one with a larger share is always there.
 //!
-//! Sketches in libraries have one measure each. Six of them would cost six lookups where this costs one.
+//! Sketches in libraries have one measure each. Seven of them would cost seven lookups where this costs one.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -15,7 +15,7 @@ use crate::client::internal::{TopCounts, TopRow, TopTable};
 
 /// Names per measure that survive a purge.
 pub(crate) const LEADERS: usize = 50;
-/// Fills a hash table of 512 buckets. A purge frees at least a third of it.
+/// Fills a hash table of 512 buckets. A purge frees at least a third of it, since no table uses more than six measures.
 const NAMES_MAX: usize = 448;
 
 #[derive(Clone)]

@@ -4,7 +4,7 @@ use super::*;
 use crate::kv::{Condition, Keys, Txn};
 
 fn read(traffic: &Traffic, keys: &Keys, scanned: u64, now: Instant) {
-    RequestTrace::new(None, b"reader").note(|notes| {
+    RequestTrace::new(None, b"reader", RequestName::default()).note(|notes| {
         notes.read(keys, scanned);
         traffic.count(notes, 1, 0, now);
     });
@@ -51,7 +51,7 @@ fn a_transaction_counts_once_for_a_prefix_and_each_value_for_its_key() {
     let traffic = Traffic::default();
     let mut txn = Txn::put("a/large".into(), vec![0; 1_000].into(), Condition::Always);
     txn.success.extend(Txn::put("a/small".into(), "".into(), Condition::Always).success);
-    RequestTrace::new(None, b"").note(|notes| {
+    RequestTrace::new(None, b"", RequestName::default()).note(|notes| {
         notes.txn(&txn, &|| None);
         notes.request_bytes = 1_040;
         traffic.count(notes, 1, 0, Instant::now());
@@ -75,8 +75,63 @@ fn the_slowest_request_outlasts_its_victims() {
 #[test]
 fn a_request_that_ends_early_blames_the_stage_that_it_was_in() {
     let started = Instant::now();
-    let trace = RequestTrace::new(None, b"");
+    let trace = RequestTrace::new(None, b"", RequestName::default());
     trace.enter(RequestStage::Upload);
     trace.enter(RequestStage::Commit);
     assert_eq!(trace.notes().unwrap().longest_stage(started, started + Duration::from_hours(24)).0, "commit");
+}
+
+fn calling(agent: &str, path: &'static str, key: &str) -> RequestTrace {
+    let trace = RequestTrace::new(None, agent.as_bytes(), RequestName { verb: "", path });
+    trace.note(|notes| notes.read(&Keys::One(key.to_owned().into()), 0));
+    trace
+}
+
+#[test]
+fn work_ranks_the_clients_and_names_the_method_and_prefix_that_cause_most_of_it() {
+    let traffic = Traffic::default();
+    for number in 0..100 {
+        let small = calling("chatty", "Range", &format!("app{number}/a"));
+        small.note(|notes| traffic.count(notes, 1, 0, Instant::now()));
+        traffic.count_work(&small, 10, 0);
+        traffic.count_work(&calling("heavy", "Range", "light/a"), 1, 0);
+    }
+    let costly = calling("heavy", "Txn", "orders/1");
+    costly.note(|notes| traffic.count(notes, 1, 0, Instant::now()));
+    traffic.count_work(&costly, 5_000, 0);
+    let own = traffic.report(TrafficTables::default(), Instant::now());
+    let both = merged(&[own.clone(), own], 5);
+    assert_eq!(both.clients.rows.iter().map(|row| row.counts.work_us).collect::<Vec<_>>(), [10_200, 2_000]);
+    let causes: Vec<_> = both.causes.iter().map(|cause| (&*cause.request, cause.prefix.as_deref())).collect();
+    assert_eq!(causes, [("Txn", Some("orders/")), ("Range", None)]);
+}
+
+#[test]
+fn a_delete_is_charged_for_the_rows_that_apply_visits_and_only_once() {
+    let traffic = Traffic::default();
+    let trace = RequestTrace::new(None, b"", RequestName { verb: "", path: "DeleteRange" });
+    trace.note(|notes| notes.read(&Keys::prefix(b"jobs/"), 100_000));
+    trace.enter(RequestStage::Commit);
+    for _ in 0..2 {
+        trace.note(|notes| traffic.count(notes, 1, 0, Instant::now()));
+    }
+    let report = traffic.report(TrafficTables::default(), Instant::now());
+    assert_eq!((report.clients.total.work_us, report.prefixes.total.requests), (50_020, 1));
+    assert_eq!(report.causes[0].prefix.as_deref(), Some("jobs/"));
+}
+
+#[tokio::test]
+async fn a_task_is_charged_no_more_than_its_thread_has_worked_however_long_it_waits() {
+    let traffic = std::sync::Arc::<Traffic>::default();
+    let before = thread_time();
+    let task = async {
+        let began = thread_time();
+        while thread_time() < began + Duration::from_millis(2) {}
+        std::thread::sleep(Duration::from_millis(20));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    };
+    Payer::new(&traffic, &calling("job", "HashKV", "a")).run(task).await;
+    let worked = thread_time().saturating_sub(before);
+    let charged = traffic.report(TrafficTables::default(), Instant::now()).clients.total.work_us;
+    assert!((2_000..=worked.as_micros()).contains(&charged.into()), "{charged} of {worked:?}");
 }

@@ -58,6 +58,20 @@ impl ClientName {
     }
 }
 
+/// A route with its HTTP method, or a gRPC method. The default stands for a connection that has sent no request.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(crate) struct RequestName {
+    /// With the space that follows it.
+    pub(crate) verb: &'static str,
+    pub(crate) path: &'static str,
+}
+
+impl RequestName {
+    pub(super) fn is_known(self) -> bool {
+        !self.path.is_empty()
+    }
+}
+
 pub(super) fn cut(text: &[u8]) -> &[u8] {
     &text[..text.len().min(TEXT_BYTES_MAX)]
 }
@@ -108,7 +122,12 @@ pub(super) struct Touched {
 pub(crate) struct RequestNotes {
     pub(crate) client: ClientName,
     pub(crate) address: Option<SocketAddr>,
+    pub(super) request: RequestName,
+    /// They stay after they were counted, until a stream notes the next: work is charged later, and needs a prefix.
     pub(super) touched: SmallVec<[Touched; 1]>,
+    pub(super) is_counted: bool,
+    /// The entries that it has proposed.
+    pub(super) writes: u8,
     /// The range with the longest scan, and its rows.
     pub(super) widest: Option<Box<(Keys, u64)>>,
     pub(crate) request_bytes: u64,
@@ -121,12 +140,36 @@ pub(crate) struct RequestNotes {
 
 impl RequestNotes {
     fn touch(&mut self, name: KeysName, written_bytes: u64, scanned_rows: u64) {
+        if std::mem::take(&mut self.is_counted) {
+            self.touched.clear();
+        }
         self.scanned_rows += scanned_rows;
         if let Some(known) = self.touched.iter_mut().find(|known| known.name == name) {
             known.written_bytes += written_bytes;
             known.scanned_rows += scanned_rows;
         } else if self.touched.len() < TARGETS_MAX {
             self.touched.push(Touched { name, written_bytes, scanned_rows });
+        }
+    }
+
+    /// Returns the keys that are not counted yet.
+    pub(super) fn uncounted(&self) -> &[Touched] {
+        if self.is_counted { &[] } else { &self.touched }
+    }
+
+    /// Estimates what its writes cost to replicate, store and apply on three members. Those threads work on batches, in which
+    /// the share of one request cannot be measured.
+    pub(super) fn write_work_us(&self) -> u64 {
+        const ENTRY_US: u64 = 20;
+        const BYTES_PER_US: u64 = 128;
+        const ROWS_PER_US: u64 = 2;
+        match self.writes {
+            0 => 0,
+            writes => {
+                u64::from(writes) * ENTRY_US
+                    + self.request_bytes / BYTES_PER_US
+                    + self.scanned_rows / ROWS_PER_US
+            }
         }
     }
 
@@ -198,11 +241,12 @@ pub(crate) fn scanned_rows(view: &View, request: &RangeRequest) -> u64 {
 pub(crate) struct RequestTrace(Option<Arc<Mutex<RequestNotes>>>);
 
 impl RequestTrace {
-    pub(crate) fn new(address: Option<SocketAddr>, agent: &[u8]) -> Self {
+    pub(crate) fn new(address: Option<SocketAddr>, agent: &[u8], request: RequestName) -> Self {
         // Filled in place: the notes are several hundred bytes, which would be copied twice.
         let trace = Self(Some(Arc::default()));
         trace.note(|notes| {
             notes.address = address;
+            notes.request = request;
             notes.client.address = address.map(|address| address.ip().to_canonical());
             notes.client.agent = SmallVec::from_slice(cut(agent));
         });
@@ -228,6 +272,7 @@ impl RequestTrace {
         /// A lock can go through stages for hours, and is never reported as slow.
         const CHANGES_MAX: usize = 32;
         self.note(|notes| {
+            notes.writes = notes.writes.saturating_add((stage == RequestStage::Commit).into());
             if !notes.has_responded && notes.entered.len() < CHANGES_MAX {
                 notes.entered.push((stage, Instant::now()));
             }

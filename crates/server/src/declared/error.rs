@@ -5,6 +5,8 @@ use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 
+use kuberaft_types::internal::shown_name;
+
 /// A mistake in the document that declares users, roles and quotas.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages explain them")]
@@ -17,11 +19,11 @@ pub enum DocumentError {
     SeveralDocuments,
     #[error("it is empty; to remove everything that was declared, write {{}}")]
     Empty,
-    #[error("user {user:?}: {error}")]
+    #[error("user \"{}\": {error}", shown_name(.user))]
     Password { user: String, error: PasswordError },
-    #[error("service account: {0:?} is not a valid Kubernetes name")]
+    #[error("service account: \"{}\" is not a valid Kubernetes name", shown_name(.0))]
     AccountName(String),
-    #[error("quota {0:?}: `maxBytes` is not a size such as 100MiB")]
+    #[error("quota \"{}\": `maxBytes` is not a size such as 100MiB", shown_name(.0))]
     QuotaSize(String),
     /// It breaks a rule that the API has for every declaration; with the API's message.
     #[error("{0}")]

@@ -52,8 +52,7 @@ impl Call {
         let LeaderRequest { name } = request;
         let (found, revision) = self.service.queues().candidates(&self.permit, &name, 1).await?;
         let leader = found.first().ok_or_else(|| Status::unknown("election: no leader"))?;
-        let leader =
-            &self.service.keys().load_value(self.permit.holder(), leader.clone(), self.deadline()).await?;
+        let leader = &self.service.keys().load_value(&self.permit, leader.clone(), self.deadline()).await?;
         let (header, kv) = (self.header(revision)?, Some(key_value(leader, false)));
         Ok(LeaderResponse { header, kv })
     }

@@ -21,9 +21,9 @@ use crate::etcd::etcdserverpb::{
     HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
-use crate::kv::RevisionError;
 use crate::kv::access::AccessChange;
 use crate::kv::follow::FollowChange;
+use crate::kv::{Keys, RevisionError};
 use crate::membership::AdminRequest;
 use crate::service::RequestError;
 use crate::source::AccessResponse;
@@ -161,13 +161,12 @@ impl Call {
             Some(cached) if named => cached,
             _ if at < compacted => return Err(RequestError::from(RevisionError::Compacted).into()),
             _ => {
-                // It visits every key.
+                self.permit
+                    .trace
+                    .note(|notes| notes.read(&Keys::prefix(b""), view.count(&Keys::prefix(b""))));
                 let hashing = move |_: &dyn Fn() -> bool| Some(etcd_hash(&view, at));
-                let hash = self
-                    .service
-                    .keys()
-                    .run_long_read(self.permit.holder(), Instant::now() + HASH_TIMEOUT, hashing)
-                    .await?;
+                let hash =
+                    self.service.keys().scan(&self.permit, Instant::now() + HASH_TIMEOUT, hashing).await?;
                 (hash.map_err(RequestError::from)?, compacted)
             }
         };

@@ -86,7 +86,8 @@ impl GrpcRoutes {
 
     pub(in crate::api) async fn respond(&self, route: MethodRoute, request: Request<Body>) -> Response<Body> {
         let (head, body) = request.into_parts();
-        let begun = route.begin(&self.service, trace_of(&head), Instant::now());
+        let trace = trace_of(&head, route.operation(), None);
+        let begun = route.begin(&self.service, trace, Instant::now());
         let admitted =
             self.check_head(&begun.method.operation, &head, &begun.record.trace, begun.record.started).await;
         drop(head);

@@ -23,7 +23,7 @@ use tonic::Status;
 use super::Call;
 use super::late::{LateMessage, PIECE_BYTES};
 use crate::ledger::Holder;
-use crate::service::{RequestError, Service, Share};
+use crate::service::{Permit, RequestError, Service, Share};
 use crate::types::Revision;
 
 /// Between two checks whether the history was compacted.
@@ -50,9 +50,9 @@ impl Call {
         free_bytes: usize,
         deadline: Instant,
     ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, RequestError> {
-        let holder = self.permit.holder();
+        let permit = &self.permit;
         if message.size_bytes() <= super::SMALL_BYTES && message.window_bytes() > 0 {
-            self.service.keys().load_values(holder, message.window(), deadline).await?;
+            self.service.keys().load_values(permit, message.window(), deadline).await?;
         }
         // Values from the disk share no memory with the store, so only a few are free.
         if message.size_bytes() <= free_bytes && message.take_all_cached() {
@@ -61,25 +61,29 @@ impl Call {
         let compacted = self.service.handle()?.summary().compact_revision;
         // The connection has one piece, and the next one waits for it.
         let bytes = message.window_bytes() + message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
-        let share =
-            self.service.charges().response_share(holder, bytes, message.own_bytes(), deadline).await?;
+        let share = self
+            .service
+            .charges()
+            .response_share(permit.holder(), bytes, message.own_bytes(), deadline)
+            .await?;
         // Until the first frame, a failure can still have a status.
-        self.service.keys().load_values(holder, message.window(), deadline).await?;
+        self.service.keys().load_values(permit, message.window(), deadline).await?;
         let (frames_in, mut frames) = mpsc::channel(1);
         // A body is not polled while its client does not read, so only a task can release the rows then.
-        tokio::spawn(feed(Arc::clone(&self.service), holder.clone(), (message, compacted), share, frames_in));
+        let feeding = feed(Arc::clone(&self.service), permit.clone(), (message, compacted), share, frames_in);
+        tokio::spawn(self.service.meters().payer(permit).run(feeding));
         Ok(Either::Right(stream::poll_fn(move |cx| frames.poll_recv(cx))))
     }
 }
 
 async fn feed(
     service: Arc<Service>,
-    holder: Holder,
+    permit: Permit,
     message: (LateMessage, Revision),
     share: Share,
     frames: mpsc::Sender<BodyFrame>,
 ) {
-    if let Err(error) = send_all(&service, &holder, message, &frames).await {
+    if let Err(error) = send_all(&service, &permit, message, &frames).await {
         drop(share);
         let _ = frames.send(Err(error)).await;
     }
@@ -87,11 +91,11 @@ async fn feed(
 
 async fn send_all(
     service: &Service,
-    holder: &Holder,
+    permit: &Permit,
     (mut message, compacted): (LateMessage, Revision),
     frames: &mpsc::Sender<BodyFrame>,
 ) -> Result<(), RequestError> {
-    let mut kept = pin!(share_after_compaction(service, holder, compacted, message.size_bytes()));
+    let mut kept = pin!(share_after_compaction(service, permit.holder(), compacted, message.size_bytes()));
     let (mut share, mut piece) = (None, Bytes::new());
     loop {
         tokio::select! {
@@ -101,7 +105,7 @@ async fn send_all(
                     piece = next;
                     if piece.is_empty() {
                         let deadline = service.time(Instant::now(), None).deadline();
-                        service.keys().load_values(holder, message.window(), deadline).await?;
+                        service.keys().load_values(permit, message.window(), deadline).await?;
                     }
                 }
                 // Otherwise the client has left, or the connection has all of it.

@@ -1,6 +1,7 @@
 //! Errors, in etcd's codes and words. Clients recognize them by their text (`api/v3rpc/rpctypes/error.go` in etcd), and
 //! continue a stream only after `Unavailable`.
 
+use kuberaft_types::internal::shown_message;
 use tonic::{Code, Status};
 
 use crate::driver::WriteOutcome;
@@ -113,7 +114,7 @@ fn in_etcds_words(error: &RequestError) -> Status {
         ErrorCode::ClusterVersion => (Code::FailedPrecondition, "not capable"),
         ErrorCode::Administration(reason) => administration(reason),
         ErrorCode::Invalid | ErrorCode::IdempotencyConflict => {
-            return refuse((Code::InvalidArgument, &error.detail));
+            return refuse((Code::InvalidArgument, &shown_message(&error.detail)));
         }
     })
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_types::internal::shown_name;
+
 use crate::client::wire::{
     AccessDeclaration, AccessKind, PermissionEntry, QuotaLimits, Text, UserDeclaration,
 };
@@ -84,17 +86,18 @@ fn add<T>(
         return Err(format!("a {kind} has an empty name"));
     }
     if all.contains_key(name) {
-        return Err(format!("{kind} {name:?} is declared twice"));
+        return Err(format!("{kind} \"{}\" is declared twice", shown_name(name)));
     }
-    all.insert(name.to_owned(), one.map_err(|error| format!("{kind} {name:?}: {error}"))?);
+    all.insert(name.to_owned(), one.map_err(|error| format!("{kind} \"{}\": {error}", shown_name(name)))?);
     Ok(())
 }
 
 fn declared_user(user: &UserDeclaration, declaration: &Declaration) -> Result<DeclaredUser, String> {
     let known = || declaration.roles.keys().map(String::as_str).chain([ROOT]);
     if let Some(role) = user.roles.iter().find(|role| !known().any(|known| known == *role)) {
-        let hint = input::nearest(role, known()).map(|nearest| format!("; did you mean {nearest:?}?"));
-        return Err(format!("role {role:?} is not declared{}", hint.unwrap_or_default()));
+        let hint = input::nearest(role, known())
+            .map(|nearest| format!("; did you mean \"{}\"?", shown_name(nearest)));
+        return Err(format!("role \"{}\" is not declared{}", shown_name(role), hint.unwrap_or_default()));
     }
     if user
         .password
@@ -115,7 +118,7 @@ fn declared_quota(limits: &QuotaLimits, declaration: &Declaration) -> Result<Ten
         other.prefix.starts_with(&quota.prefix) || quota.prefix.starts_with(&other.prefix)
     };
     match declaration.quotas.iter().find(|(_, other)| overlaps(other)) {
-        Some((other, _)) => Err(format!("its prefix overlaps that of quota {other:?}")),
+        Some((other, _)) => Err(format!("its prefix overlaps that of quota \"{}\"", shown_name(other))),
         None => Ok(quota),
     }
 }

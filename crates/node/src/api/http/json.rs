@@ -53,7 +53,7 @@ pub(super) async fn reserve_for(
         service.charges().response_share(permit.holder(), bytes, own_bytes, deadline).await?
     };
     if !keys_only {
-        service.keys().load_values(permit.holder(), rows, deadline).await?;
+        service.keys().load_values(permit, rows, deadline).await?;
     }
     Ok(share)
 }

@@ -71,7 +71,7 @@ async fn value_of(
     } else {
         None
     };
-    Ok((service.keys().load_value(permit.holder(), row, deadline).await?.shared_value(), share))
+    Ok((service.keys().load_value(permit, row, deadline).await?.shared_value(), share))
 }
 
 fn shared_body(value: Bytes, share: Option<Share>) -> Body {

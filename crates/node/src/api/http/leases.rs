@@ -1,6 +1,7 @@
 //! Leases: grant, renew, revoke and list them.
 
 use axum::extract::Request;
+use kuberaft_types::internal::shown_name;
 
 use super::json::{json, json_held, parse, read_json};
 use super::problem::ProblemKinds;
@@ -87,5 +88,6 @@ pub(super) async fn revoke(call: &Call, request: Request) -> HttpResult {
 fn lease_of(request: &Request) -> Result<LeaseId, Problem> {
     let path = request.uri().path().strip_prefix(LEASES_PREFIX).unwrap_or_default();
     let id = path.split('/').next().unwrap_or_default();
-    id.parse().map_err(|error| Problem::bad_request(format!("invalid lease id `{id}`: {error}")))
+    id.parse()
+        .map_err(|error| Problem::bad_request(format!("invalid lease id `{}`: {error}", shown_name(id))))
 }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use axum::http::StatusCode;
+use kuberaft_types::internal::{shown_message, shown_name};
 
 use crate::client::wire::{NO_CREDENTIALS, Problem};
 use crate::kv::access::AccessError;
@@ -13,7 +14,11 @@ fn problem(status: StatusCode, code: &'static str, detail: impl Into<Cow<'static
     Problem {
         status: status.as_u16(),
         code: code.into(),
-        detail: detail.into(),
+        // Libraries' errors repeat their input too, so this is done here for all.
+        detail: match detail.into() {
+            Cow::Owned(detail) => shown_message(&detail).into(),
+            fixed @ Cow::Borrowed(_) => fixed,
+        },
         outcome: None,
         reason: None,
         retry_after: None,
@@ -40,6 +45,7 @@ pub(in crate::api) trait ProblemKinds {
     /// The request was meant for another host (RFC 9110, 15.5.20), as a web page's is that reaches this node under a
     /// name of its own.
     fn misdirected(host: &str) -> Problem {
+        let host = shown_name(host);
         let detail = format!(
             "this node does not serve the host `{host}`: use its address, or add the host to \
              --allowed-hosts"

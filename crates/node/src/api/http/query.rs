@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use bytes::Bytes;
 use kuberaft_backup::internal::parse_rfc3339;
+use kuberaft_types::internal::shown_name;
 
 use super::Problem;
 use super::problem::ProblemKinds;
@@ -113,7 +114,7 @@ impl Parameters {
 
 fn unknown(name: &str, known: &[&str]) -> Problem {
     let known = if known.is_empty() { "none".into() } else { known.join(", ") };
-    Problem::bad_request(format!("unknown query parameter `{name}`; supported: {known}"))
+    Problem::bad_request(format!("unknown query parameter `{}`; supported: {known}", shown_name(name)))
 }
 
 fn parse_consistency(value: &str) -> Result<Consistency, Problem> {

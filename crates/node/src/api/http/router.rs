@@ -110,8 +110,8 @@ impl HttpRoutes {
             }
             (handler, _) => {
                 let (head, body) = request.into_parts();
-                let mut record =
-                    RequestRecord::new(&self.service, operation, Some(&method), trace_of(&head), started);
+                let trace = trace_of(&head, operation, Some(&method));
+                let mut record = RequestRecord::new(&self.service, operation, Some(&method), trace, started);
                 let response = self.run(operation, handler, head, body, &record).await.into_response();
                 record.trace.note(|notes| notes.response_bytes += response.size_hint().lower());
                 let took = record.finish(RequestEnd::Http(response.status()));

@@ -11,7 +11,6 @@ use axum::extract::Request;
 use axum::http::header;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -22,6 +21,7 @@ use super::{Call, HttpResult, Problem};
 use crate::api::request::body::body_of;
 use crate::service::{ErrorCode, RequestError};
 use crate::time_slice::in_background;
+use crate::traffic::thread_time;
 
 /// Path before a scenario's name.
 pub(super) const SCENARIOS_PREFIX: &str = "/v1/scenarios/";
@@ -140,10 +140,12 @@ impl Scenarios {
             simulator
         });
         let mut simulator = turn.await.map_err(|_| busy())?;
+        let payer = call.service.meters().payer(&call.permit);
         // The lock is kept until the end, also if the client is gone by then.
         let result = spawn_blocking(move || {
             let before = thread_time();
-            let result = in_background(|| catch_unwind(AssertUnwindSafe(|| run(&mut simulator.told))));
+            let simulate = || catch_unwind(AssertUnwindSafe(|| run(&mut simulator.told)));
+            let result = in_background(|| payer.measure(simulate));
             simulator.charge(Instant::now(), thread_time().saturating_sub(before));
             result.ok()
         });
@@ -170,10 +172,6 @@ impl SimulatorState {
     fn charge(&mut self, now: Instant, cpu: Duration) {
         self.paid_off_at = Some(self.paid_off_at.unwrap_or(now).max(now) + cpu * CORE_SHARE);
     }
-}
-
-fn thread_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 /// None at all.

@@ -41,6 +41,7 @@ use crate::api::request::operation::Operation;
 use crate::ledger::{PortConnections, Resource, StreamCharge};
 use crate::service::Service;
 use crate::tls::{Acceptor, Idle, Watched};
+use crate::traffic::{RequestName, RequestTrace};
 
 /// Shortest time between two warnings that connections cannot be accepted.
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
@@ -201,11 +202,13 @@ async fn accept(
             Ok((tcp, from)) => {
                 backoff.reset();
                 let account = checked.service.access().open_account();
+                account.work.turn_to(&RequestTrace::new(Some(from), b"", RequestName::default()));
                 let activity = Activity::new(from, Buffers::new(Arc::clone(&account)));
                 let slot = slots.admit(Arc::clone(&account), Arc::clone(&activity) as Arc<dyn Idle>).await;
                 let (checked, mut phase, idle) = (checked.clone(), phase.subscribe(), settings.idle_timeout);
                 let access = access.clone();
-                tokio::spawn(async move {
+                let (measured, traffic) = (Arc::clone(&account), Arc::clone(&checked.service.meters.traffic));
+                let mut serving = Box::pin(async move {
                     // An answer is one write; waiting for more of it would only delay it.
                     let _ = tcp.set_nodelay(true);
                     let keepalive = TcpKeepalive::start(&tcp, &checked.connections);
@@ -222,6 +225,7 @@ async fn accept(
                         activity.leave_http();
                     }
                 });
+                tokio::spawn(async move { measured.work.run(&traffic, serving.as_mut()).await });
             }
             Err(error) => {
                 if warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {

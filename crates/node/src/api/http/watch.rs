@@ -132,7 +132,7 @@ impl EventFeed {
         while bytes > SMALL_BYTES && self.share.amount() == 0 {
             self.share = service.answer_memory.acquire(holder, bytes, deadline()).await.unwrap_or_default();
         }
-        service.keys().load_values(holder, rows, deadline()).await.map(|()| count)
+        service.keys().load_values(self.watch.permit(), rows, deadline()).await.map(|()| count)
     }
 
     /// The data of each event is a [`WatchEvent`](crate::client::wire::WatchEvent).

@@ -11,7 +11,7 @@ use tonic::Code;
 use super::caller::ClientOrigin;
 use super::operation::{Operation, RequestKind};
 use crate::service::Service;
-use crate::traffic::RequestTrace;
+use crate::traffic::{RequestName, RequestTrace};
 
 /// What has become of a request by the time its response begins.
 #[derive(Clone, Copy)]
@@ -54,13 +54,23 @@ impl RequestEnd {
     }
 }
 
-/// Begins the notes of a request with who sends it.
-pub(in crate::api) fn trace_of(head: &Parts) -> RequestTrace {
+/// Begins the notes of a request with who sends it, and charges it for its connection's work from now on. gRPC has no `method`.
+pub(in crate::api) fn trace_of(head: &Parts, operation: &Operation, method: Option<&Method>) -> RequestTrace {
     let agent = head.headers.get(header::USER_AGENT).map(header::HeaderValue::as_bytes);
-    RequestTrace::new(
-        head.extensions.get::<ClientOrigin>().map(|origin| origin.address),
-        agent.unwrap_or_default(),
-    )
+    let verb = match method {
+        Some(&Method::GET) => "GET ",
+        Some(&Method::PUT) => "PUT ",
+        Some(&Method::POST) => "POST ",
+        Some(&Method::DELETE) => "DELETE ",
+        _ => "",
+    };
+    let origin = head.extensions.get::<ClientOrigin>();
+    let name = RequestName { verb, path: operation.name };
+    let trace = RequestTrace::new(origin.map(|origin| origin.address), agent.unwrap_or_default(), name);
+    if let Some(origin) = origin {
+        origin.account.work.turn_to(&trace);
+    }
+    trace
 }
 
 /// A request under way. If it is dropped unfinished, it counts as cancelled.

@@ -213,7 +213,12 @@ impl AccessOps<'_> {
                 .0
                 .auth
                 .passwords
-                .verify(permit.network(), (password, hash), &attempt.has_missed, deadline)
+                .verify(
+                    (permit.network(), self.0.meters().payer(permit)),
+                    (password, hash),
+                    &attempt.has_missed,
+                    deadline,
+                )
                 .await
             {
                 Ok(true) => Ok(()),

@@ -17,6 +17,7 @@ use crate::kv::access::{
 use crate::kv::{Keys, Submission, View, Work};
 use crate::service::audit::{AuditLevel, Subject};
 use crate::service::{AccessOps, ErrorCode, RequestError};
+use crate::traffic::Payer;
 use crate::types::{Consistency, Password, Revision};
 
 /// What a declaration may take for each password, in addition to the request timeout.
@@ -228,7 +229,12 @@ impl AccessOps<'_> {
             // A new salt would void the user's tokens.
             let known = view.access().users().get(name).and_then(User::password_hash);
             let is_same = known.is_some()
-                && self.0.auth.passwords.verify(None, (password, known), &false.into(), deadline).await?;
+                && self
+                    .0
+                    .auth
+                    .passwords
+                    .verify((None, Payer::default()), (password, known), &false.into(), deadline)
+                    .await?;
             user.password_hash =
                 if is_same { known.cloned() } else { Some(self.hash_password(password, deadline).await?) };
         }

@@ -179,13 +179,13 @@ impl<'a> FollowOps<'a> {
             let (view, keys, values) =
                 (view.clone(), self.0.settings.key_bytes_max, self.0.settings.value_bytes_max);
             let scan = move |_: &dyn Fn() -> bool| Some(warnings_about_limits(&view, keys, values));
-            report.warnings = self.0.keys().run_long_read(permit.holder(), deadline, scan).await?;
+            report.warnings = self.0.keys().run_long_read(permit, deadline, scan).await?;
         }
         if view.access().follow().following().is_some() {
             report.unforwarded_writes = Some(
                 self.0
                     .keys()
-                    .run_long_read(permit.holder(), deadline, move |_| Some(unforwarded(&view, &members)))
+                    .run_long_read(permit, deadline, move |_| Some(unforwarded(&view, &members)))
                     .await?,
             );
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::client::wire::FollowStage;
 use crate::driver::StoreSummary;
 use crate::kv::access::AccessError;
+use crate::service::findings::quotas;
 use crate::service::{HealthOps, ReasonCode};
 
 /// As in etcd.
@@ -62,12 +63,14 @@ impl HealthOps<'_> {
     /// Says what helps, if the memory quota is exceeded.
     pub(in crate::service) fn memory_alarm(self) -> Option<String> {
         let store = self.0.handle().ok()?.store()?;
-        let quota = store.memory_quota().filter(|quota| quota.is_exceeded)?;
+        store.memory_quota().filter(|quota| quota.is_exceeded)?;
+        let [_, usage] = quotas(&store);
         Some(format!(
             "the store has reached its memory quota: keys, small values and leases take {} KiB, and --memory-quota-bytes is {} KiB. \
-             Nothing can be added until 10% of it is free. Delete keys or revoke leases, or give all members more memory",
-            store.resident_bytes() >> 10,
-            quota.bytes >> 10
+             Nothing can be added until 10% of it is free. {}, or give all members more memory",
+            usage.bytes >> 10,
+            usage.quota_bytes >> 10,
+            usage.contents()
         ))
     }
 
@@ -75,9 +78,11 @@ impl HealthOps<'_> {
         let Ok(replica) = self.0.handle() else { return Vec::new() };
         let StoreSummary { quota, live_bytes, .. } = replica.summary();
         let quota = quota.filter(|quota| quota.is_exceeded).map(|quota| {
+            // A snapshot may be loading.
+            let contents = replica.store().map_or_else(|| "Free some".into(), |store| quotas(&store)[0].contents());
             let detail = format!(
                 "the store holds {} MiB of keys and leases, and --quota-bytes is {} MiB: nothing can be added until \
-                 10% of the quota is free. Delete keys or revoke leases, or raise --quota-bytes on all members",
+                 10% of the quota is free. {contents}, or raise --quota-bytes on all members",
                 live_bytes >> 20,
                 quota.bytes >> 20,
             );

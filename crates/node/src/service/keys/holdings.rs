@@ -1,12 +1,15 @@
 //! Tells users what they hold of leases and idempotency outcomes, and why apply has refused them more.
 
+use kuberaft_types::internal::shown_name;
+
 use crate::kv::access::{AccessError, Principal};
 use crate::kv::internal::{
-    HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, SubmitError, lease_bytes, leases_of_user,
+    HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, SubmitError, leases_of_user,
     outcomes_of_user,
 };
 use crate::kv::{TxnError, View};
 use crate::service::access::permit::Permit;
+use crate::service::findings::quotas;
 use crate::service::{ErrorCode, KeyOps, RequestError};
 
 impl KeyOps<'_> {
@@ -40,16 +43,18 @@ impl KeyOps<'_> {
                  transaction, or send it without the key"
             ),
             (AccessError::TooManyLeases, Principal::User { name, .. }) => {
+                let name = shown_name(name);
                 let (Holding { held, limit }, _) = self.holdings_of(permit)?;
                 format!(
-                    "user {name:?} holds {held}, and its limit is {limit}. Revoke leases, share them between keys, \
+                    "user \"{name}\" holds {held}, and its limit is {limit}. Revoke leases, share them between keys, \
                      or raise --quota-bytes on all members"
                 )
             }
             (AccessError::TooManyOutcomes, Principal::User { name, .. }) => {
+                let name = shown_name(name);
                 let (_, Holding { held, limit }) = self.holdings_of(permit)?;
                 format!(
-                    "user {name:?} holds {held} bytes of outcomes, its limit is {limit}, and all users share \
+                    "user \"{name}\" holds {held} bytes of outcomes, its limit is {limit}, and all users share \
                      {OUTCOMES_BYTES_MAX}. Each expires after ten minutes"
                 )
             }
@@ -59,14 +64,14 @@ impl KeyOps<'_> {
     }
 }
 
-/// Writes resume once a tenth of the quota is free, so leases are worth naming if they take that much.
+/// Apply's own refusal speaks only of keys.
 fn full_of_leases(view: &View) -> Option<RequestError> {
-    let (quota, bytes) = (view.quota().filter(|quota| quota.is_exceeded)?.bytes, lease_bytes(view));
-    (bytes >= quota / 10).then(|| {
+    view.quota().filter(|quota| quota.is_exceeded)?;
+    let [usage, _] = quotas(view);
+    usage.has_many_leases().then(|| {
         let detail = format!(
-            "the store has reached its quota: {} leases take {bytes} of its {quota} bytes. Revoke leases (see \
-             `kuberaft lease list`), delete keys, or raise --quota-bytes on all members",
-            view.lease_count()
+            "the store has reached its quota: {}, or raise --quota-bytes on all members",
+            usage.contents()
         );
         RequestError::new(ErrorCode::NoSpace, detail)
     })

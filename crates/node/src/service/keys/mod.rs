@@ -30,7 +30,7 @@ use crate::kv::{
     Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
     TxnLimits, TxnResult, View, Work,
 };
-use crate::ledger::{Holder, Resource, Share};
+use crate::ledger::{Resource, Share};
 use crate::traffic::{RequestStage, scanned_rows};
 use crate::types::{Consistency, Revision};
 use compression::{compressed, may_compress, uncompressed};
@@ -173,7 +173,7 @@ impl<'a> KeyOps<'a> {
             // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
             self.fresh(Consistency::Linearizable, deadline).await?.check_not_skipped(txn)?;
         }
-        self.rehearse(permit.holder(), txn, deadline).await
+        self.rehearse(permit, txn, deadline).await
     }
 
     /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.
@@ -257,23 +257,25 @@ impl<'a> KeyOps<'a> {
     /// It did not finish before `deadline`.
     pub(crate) async fn run_long_read<T: Send + 'static>(
         self,
-        holder: &Holder,
+        permit: &Permit,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
+        let payer = self.0.meters().payer(permit);
+        let read = move |is_cancelled: &dyn Fn() -> bool| payer.measure(|| read(is_cancelled));
         // The box keeps the future of each brief read small.
-        Box::pin(long_reads::run(self.0.budget(Resource::LongReads), holder, deadline, read)).await
+        Box::pin(long_reads::run(self.0.budget(Resource::LongReads), permit.holder(), deadline, read)).await
     }
 
     /// As [`KeyOps::run_long_read`], as a stage of a request.
-    pub(super) async fn scan<T: Send + 'static>(
+    pub(crate) async fn scan<T: Send + 'static>(
         self,
         permit: &Permit,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
         permit.trace.enter(RequestStage::Scan);
-        let result = self.run_long_read(permit.holder(), deadline, read).await;
+        let result = self.run_long_read(permit, deadline, read).await;
         permit.trace.enter(RequestStage::Response);
         result
     }

@@ -7,8 +7,8 @@ use super::long_reads;
 use crate::kv::access::Principal;
 use crate::kv::internal::{Caching, StateMachine, ValueError, load_rows};
 use crate::kv::{Command, Row, Store, Submission, Txn, Work};
-use crate::ledger::{Holder, Resource};
-use crate::service::{ErrorCode, KeyOps, RequestError, RequestFailure};
+use crate::ledger::Resource;
+use crate::service::{ErrorCode, KeyOps, Permit, RequestError, RequestFailure};
 use crate::types::LogTime;
 
 impl From<ValueError> for RequestError {
@@ -43,7 +43,7 @@ impl KeyOps<'_> {
     /// would end them all, at each start.
     pub(super) async fn rehearse(
         self,
-        holder: &Holder,
+        permit: &Permit,
         txn: &Txn,
         deadline: Instant,
     ) -> Result<(), RequestError> {
@@ -69,13 +69,13 @@ impl KeyOps<'_> {
         let attempt = move |store: &mut Store| {
             drop(store.execute(level, status.last_log_index.next(), LogTime(0), write, &mut Vec::new()));
         };
-        Ok(self.run_long_read(holder, deadline, move |_| Some(store.loading(attempt))).await??)
+        Ok(self.run_long_read(permit, deadline, move |_| Some(store.loading(attempt))).await??)
     }
 
     /// Replaces stubs with their whole rows. The caller bounds their size.
     pub(crate) async fn load_values(
         self,
-        holder: &Holder,
+        permit: &Permit,
         mut rows: Vec<&mut Row>,
         deadline: Instant,
     ) -> Result<(), RequestError> {
@@ -89,10 +89,17 @@ impl KeyOps<'_> {
             return Err(RequestError { failure: RequestFailure::Unreadable, ..error });
         }
         let mut cold: Vec<Row> = rows.iter().map(|row| Row::clone(row)).collect();
-        let read = move |_: &dyn Fn() -> bool| Some(load_rows(&mut cold, Caching::Fill).map(|()| cold));
-        let loaded =
-            Box::pin(long_reads::run_promptly(self.0.budget(Resource::DiskReads), holder, deadline, read))
-                .await??;
+        let payer = self.0.meters().payer(permit);
+        let read = move |_: &dyn Fn() -> bool| {
+            Some(payer.measure(|| load_rows(&mut cold, Caching::Fill)).map(|()| cold))
+        };
+        let loaded = Box::pin(long_reads::run_promptly(
+            self.0.budget(Resource::DiskReads),
+            permit.holder(),
+            deadline,
+            read,
+        ))
+        .await??;
         for (row, whole) in rows.into_iter().zip(loaded) {
             *row = whole;
         }
@@ -102,12 +109,12 @@ impl KeyOps<'_> {
     /// As [`KeyOps::load_values`], for one row.
     pub(crate) async fn load_value(
         self,
-        holder: &Holder,
+        permit: &Permit,
         mut row: Row,
         deadline: Instant,
     ) -> Result<Row, RequestError> {
         if !take_cached(&mut row) {
-            self.load_values(holder, vec![&mut row], deadline).await?;
+            self.load_values(permit, vec![&mut row], deadline).await?;
         }
         Ok(row)
     }

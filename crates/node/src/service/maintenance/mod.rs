@@ -28,6 +28,7 @@ use crate::driver::{NextEvent, Save, unix_ms};
 use crate::ledger::{Holder, Ledger, Resource};
 use crate::logging;
 use crate::time_slice::in_background;
+use crate::traffic::{Payer, thread_time};
 use crate::types::{ClusterId, Consistency, Revision};
 
 /// Pieces that wait for the client; one has up to 256 KiB, or is one large record.
@@ -80,14 +81,18 @@ impl MaintenanceOps<'_> {
     /// A snapshot, streamed while the cluster continues to serve.
     pub(crate) async fn snapshot_by(
         self,
-        holder: &Holder,
+        permit: &Permit,
         format: WriteBackup,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         let replica = self.0.handle()?;
-        let turn =
-            self.0.maintenance.snapshots.take(holder, self.0.settings.snapshot_pace_time, deadline).await?;
+        let turn = self
+            .0
+            .maintenance
+            .snapshots
+            .take(permit.holder(), self.0.settings.snapshot_pace_time, deadline)
+            .await?;
         // Even a stale one: it could hang halfway, when the client can no longer turn to another member.
         self.0.oversight.check_fit()?;
         drop(self.0.keys().fresh(consistency, deadline).await?);
@@ -97,9 +102,10 @@ impl MaintenanceOps<'_> {
         let (pieces_in, pieces) = mpsc::channel(PIECES_AHEAD);
         let (end_in, end) = oneshot::channel();
         let runtime = Handle::current();
+        let payer = self.0.meters().payer(permit);
         spawn_blocking(move || {
             // What the snapshot holds is released before its slot is free.
-            let is_whole = in_background(|| send(format, save, &runtime, &pieces_in, &turn));
+            let is_whole = in_background(|| send(format, save, &runtime, &pieces_in, &turn, &payer));
             if is_whole && consistency == Consistency::Linearizable {
                 oversight.backup_unix_ms.store(unix_ms(), Ordering::Relaxed);
             }
@@ -127,7 +133,7 @@ impl MaintenanceOps<'_> {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
-        let backup = self.snapshot_by(permit.holder(), format, consistency, deadline).await?;
+        let backup = self.snapshot_by(permit, format, consistency, deadline).await?;
         self.0.access().require_root(permit, deadline).await.map(|()| backup)
     }
 
@@ -158,8 +164,10 @@ fn send(
     runtime: &Handle,
     pieces: &mpsc::Sender<Bytes>,
     turn: &DownloadSlot,
+    payer: &Payer,
 ) -> bool {
     let mut ended = turn.ended();
+    let mut since = thread_time();
     format(save, &mut |piece| {
         let bytes = piece.len();
         let sent = runtime.block_on(async {
@@ -169,6 +177,8 @@ fn send(
             }
         });
         turn.took(bytes);
+        // A download can last longer than the minute that `top` shows.
+        payer.charge_since(&mut since, bytes);
         if sent { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use kuberaft_runtime::internal::MemberUrls;
-use kuberaft_types::internal::Backoff;
+use kuberaft_types::internal::{Backoff, shown_name};
 use tokio::time::{Instant, sleep};
 
 use super::time::left;
@@ -116,7 +116,8 @@ impl MemberOps<'_> {
         let members = configuration.members();
         let named = members.iter().find(|(_, member)| member.name == text).map(|(id, _)| *id);
         named.or_else(|| text.parse().ok()).ok_or_else(|| {
-            AdminError::new(AdminReason::NotAMember, format!("no member is named {text:?}")).into()
+            AdminError::new(AdminReason::NotAMember, format!("no member is named \"{}\"", shown_name(text)))
+                .into()
         })
     }
 

@@ -4,7 +4,7 @@ use kuberaft_core::internal::Finalization;
 use tokio::time::Instant;
 
 use crate::client::internal::RollbackReport;
-use crate::driver::{Change, Handle, ReplicaStatus};
+use crate::driver::{Change, Configuration, Handle, ReplicaStatus};
 use crate::membership::{AdminError, AdminReason, AdminRequest};
 use crate::service::{MemberOps, RequestError};
 use crate::types::{FeatureLevel, LogIndex};
@@ -32,9 +32,17 @@ impl MemberOps<'_> {
                 "A rollback to a version with feature level {level} is possible, unless the upgrade was finalized while this \
                  member was down."
             );
-            return RollbackReport { possible: true, summary, finalizes_in_s: None };
+            return RollbackReport { possible: true, summary, finalizes_in_s: None, settled: false };
         }
-        describe(level, own, self.0.oversight.state().facts.finalization)
+        let report = describe(level, own, self.0.oversight.state().facts.finalization);
+        // A new cluster goes from the first level straight to its own. An upgraded one starts with a level between them.
+        let first = Configuration::default().feature_level;
+        let was_upgraded = self
+            .0
+            .running
+            .get()
+            .is_some_and(|running| first < running.level_at_start && running.level_at_start < own);
+        RollbackReport { settled: !report.possible && !was_upgraded, ..report }
     }
 
     /// Raises the cluster to its members' level, and returns the index of the configuration that has it.
@@ -72,7 +80,7 @@ impl MemberOps<'_> {
 fn describe(cluster: FeatureLevel, own: FeatureLevel, finalization: Finalization) -> RollbackReport {
     if cluster >= own && cluster > PREVIOUS_LEVEL {
         let summary = format!("A rollback is not possible: the cluster needs feature level {cluster}.");
-        return RollbackReport { possible: false, summary, finalizes_in_s: None };
+        return RollbackReport { possible: false, summary, finalizes_in_s: None, settled: false };
     }
     let (until, finalizes_in_s) = match finalization {
         _ if cluster >= own => (String::new(), None),
@@ -92,5 +100,5 @@ fn describe(cluster: FeatureLevel, own: FeatureLevel, finalization: Finalization
         }
     };
     let summary = format!("A rollback to a version with feature level {cluster} is possible{until}.");
-    RollbackReport { possible: true, summary, finalizes_in_s }
+    RollbackReport { possible: true, summary, finalizes_in_s, settled: false }
 }

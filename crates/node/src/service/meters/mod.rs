@@ -16,7 +16,7 @@ use super::{MeterOps, Permit, Service};
 use crate::client::internal::{MemberLatency, TopReport};
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
-use crate::traffic::{Traffic, merged};
+use crate::traffic::{LEADERS, Payer, Traffic, merged};
 use crate::types::NodeId;
 
 /// A stalled member must not hold up the report that is meant to find it.
@@ -43,6 +43,11 @@ impl MeterOps<'_> {
         let _ = self.0.meters.ask_for_traffic.set(ask);
     }
 
+    /// Returns what charges a request for its work on other threads.
+    pub(crate) fn payer(self, permit: &Permit) -> Payer {
+        Payer::new(&self.0.meters.traffic, &permit.trace)
+    }
+
     /// Counts what a stream has done since its response began, or since the last call.
     pub(crate) fn count_messages(self, permit: &Permit, requests: usize, has_failed: bool) {
         permit.trace.note(|notes| {
@@ -63,7 +68,13 @@ pub fn own_traffic(service: Arc<Service>) -> BoxFuture<'static, TopReport> {
             let leader = service.handle().is_ok_and(|replica| replica.status().leader == service.node_id());
             let member =
                 MemberLatency { name: service.node.name.clone(), leader, ..service.meters.load.latencies() };
-            TopReport { members: vec![member], ..service.meters.traffic.report(watchers, Instant::now()) }
+            let traffic = &service.meters.traffic;
+            let now = TopReport {
+                members: vec![member],
+                holdings: service.ledger.census(traffic),
+                ..TopReport::default()
+            };
+            merged(&[now, traffic.report(watchers, Instant::now())], LEADERS)
         });
         report.await.unwrap_or_default()
     })

@@ -17,6 +17,7 @@ use axum::response::IntoResponse;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
+use kuberaft_types::internal::shown_name;
 use prost::Message;
 use prost_reflect::{
     DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
@@ -33,7 +34,7 @@ use crate::api::request::operation::RequestKind;
 use crate::api::request::record::trace_of;
 use crate::input;
 use crate::ledger::{Holder, Resource, Share};
-use crate::service::{RouteNeed, Service};
+use crate::service::{Permit, RouteNeed, Service};
 use crate::traffic::RequestTrace;
 
 /// A message takes several times its size while it becomes JSON.
@@ -151,7 +152,7 @@ impl Gateway {
             let json = received.bytes.clone();
             self.service
                 .keys()
-                .run_long_read(permit.holder(), deadline, move |_| Some(requests(&json, &method)))
+                .run_long_read(permit, deadline, move |_| Some(requests(&json, &method)))
                 .await??
         } else {
             requests(&received.bytes, method)?
@@ -169,7 +170,7 @@ impl Gateway {
         let target =
             Uri::builder().scheme(self.scheme.clone()).authority("localhost").path_and_query(operation.name);
         parts.uri = target.build().expect("the names of methods are ASCII");
-        let trace = trace_of(parts);
+        let trace = trace_of(parts, operation, None);
         let arrived = Instant::now();
         let admitted = self.grpc.check_head(operation, parts, &trace, arrived).await;
         Authorized { admitted, route: route.clone(), trace, arrived }
@@ -182,13 +183,14 @@ impl Gateway {
         authorized: Authorized,
         messages: Body,
     ) -> Result<Answers, Status> {
-        let (service, holder) = (Arc::clone(&self.service), authorized.holder());
+        let service = Arc::clone(&self.service);
+        let permit = authorized.admitted.as_ref().map(|call| call.permit.clone()).unwrap_or_default();
         let Authorized { admitted, route, trace, arrived } = authorized;
         let body =
             self.grpc.run(route.begin(&self.service, trace, arrived), admitted, messages).await?.into_body();
         Ok(Answers {
             service,
-            holder,
+            permit,
             share: None,
             body,
             buffer: BytesMut::new(),
@@ -279,8 +281,9 @@ fn check_enums(value: &Value, kind: &Kind) -> Result<(), Status> {
         (Value::String(name), Kind::Enum(known)) if known.get_value_by_name(name).is_none() => {
             let names: Vec<_> = known.values().map(|value| value.name().to_owned()).collect();
             Err(Status::invalid_argument(format!(
-                "unknown {} {name:?}: expected {}",
+                "unknown {} \"{}\": expected {}",
                 known.name(),
+                shown_name(name),
                 names.join(", ")
             )))
         }
@@ -298,7 +301,7 @@ fn put(message: &DynamicMessage, messages: &mut BytesMut) -> Result<(), Status> 
 /// The messages that a call answers with.
 struct Answers {
     service: Arc<Service>,
-    holder: Holder,
+    permit: Permit,
     /// For the message that is arriving.
     share: Option<Share>,
     body: Body,
@@ -345,7 +348,7 @@ impl Answers {
                 (self.service.budget(Resource::Translations), Instant::now() + TRANSLATION_TIMEOUT);
             // Even the largest response must fit the reserve, or a single slow reader could hold it up.
             let bytes = (TRANSLATION_COPIES * length).min(budget.bound() / 2);
-            let share = budget.acquire(&self.holder, bytes, deadline).await;
+            let share = budget.acquire(self.permit.holder(), bytes, deadline).await;
             // Not "too many requests", after which a client would repeat a write that has happened.
             self.share = Some(share.map_err(|error| Status::unavailable(error.detail))?);
         }
@@ -370,7 +373,7 @@ impl Answers {
         let deadline = Instant::now() + TRANSLATION_TIMEOUT;
         self.service
             .keys()
-            .run_long_read(&self.holder, deadline, move |_| Some(to_json(kind, message)))
+            .run_long_read(&self.permit, deadline, move |_| Some(to_json(kind, message)))
             .await?
     }
 

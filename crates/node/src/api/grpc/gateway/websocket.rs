@@ -80,7 +80,8 @@ impl Gateway {
             self.service.lifecycle().limit_event_stream(&authorized.holder(), stream::pending::<()>())?;
         let origin = parts.extensions.get::<ClientOrigin>().cloned();
         let (gateway, method) = (self.clone(), method.clone());
-        tokio::spawn(async move {
+        let payer = authorized.admitted.as_ref().map(|call| self.service.meters().payer(&call.permit));
+        tokio::spawn(payer.unwrap_or_default().run(async move {
             let Ok(connection) = upgrade.await else { return };
             let mut turn = pin!(turn);
             let evicted = async { Some(origin.as_ref()?.account.must_close().await) };
@@ -93,7 +94,7 @@ impl Gateway {
                 Some(_) = evicted => {}
                 () = stopped => {}
             }
-        });
+        }));
         Ok(response)
     }
 
