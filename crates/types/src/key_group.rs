@@ -2,6 +2,34 @@
 
 const KUBERNETES: &[u8] = b"/registry/";
 
+const SEPARATOR: u8 = 1;
+const NOT_PLAIN: u8 = 1 << 1;
+/// It joins the words of a name.
+const JOINT: u8 = 1 << 2;
+const DIGIT: u8 = 1 << 3;
+const NOT_HEXADECIMAL: u8 = 1 << 4;
+
+/// The kinds of each byte. Every request's key is grouped, and comparing its bytes would cost three times as much.
+const KINDS: [u8; 256] = {
+    let mut kinds = [NOT_PLAIN | NOT_HEXADECIMAL; 256];
+    let mut byte = b' ';
+    while byte <= b'~' {
+        kinds[byte as usize] = match byte {
+            b'/' | b':' => SEPARATOR | NOT_HEXADECIMAL,
+            b'-' | b'_' | b'.' | b'|' | b'#' => JOINT,
+            b'0'..=b'9' => DIGIT,
+            b'a'..=b'f' | b'A'..=b'F' => 0,
+            _ => NOT_HEXADECIMAL,
+        };
+        byte += 1;
+    }
+    kinds
+};
+
+fn find(bytes: &[u8], kinds: u8) -> Option<usize> {
+    bytes.iter().position(|byte| KINDS[usize::from(*byte)] & kinds != 0)
+}
+
 /// Returns the prefix that `key` is grouped by, among the keys that share its first `shared` bytes.
 ///
 /// That is its resource for a key of Kubernetes. Any other ends with the next `/` or `:`, or before its binary part, whichever
@@ -14,13 +42,10 @@ pub fn key_group(key: &[u8], shared: usize) -> &[u8] {
     // A separator at the very start, as in `/app/a`, would put all keys into one group.
     let shared = shared.min(key.len());
     let from = key.len().min(shared + 1);
-    let is_separator = |byte: &u8| matches!(byte, b'/' | b':');
-    // This runs for every request, so the usual keys are decided in one pass.
-    let Some(stop) = key[from..].iter().position(|byte| is_separator(byte) || !matches!(byte, b' '..=b'~'))
-    else {
+    let Some(stop) = find(&key[from..], SEPARATOR | NOT_PLAIN) else {
         return &key[..shared + name_bytes(&key[shared..])];
     };
-    if is_separator(&key[from + stop]) {
+    if KINDS[usize::from(key[from + stop])] & SEPARATOR != 0 {
         return &key[..=from + stop];
     }
     // A binary first byte is usually the tag of a table.
@@ -28,7 +53,7 @@ pub fn key_group(key: &[u8], shared: usize) -> &[u8] {
         0 => from + text_bytes(&key[from..]),
         bytes => shared + bytes,
     };
-    match key[from..end].iter().position(is_separator) {
+    match find(&key[from..end], SEPARATOR) {
         Some(at) => &key[..=from + at],
         None if end < key.len() => &key[..end],
         None => &key[..shared + name_bytes(&key[shared..])],
@@ -46,18 +71,23 @@ pub fn text_bytes(bytes: &[u8]) -> usize {
 fn name_bytes(text: &[u8]) -> usize {
     /// A first word of so many hexadecimal digits is random, as in a UUID. Its first digits tell nothing.
     const RANDOM_DIGITS_MIN: usize = 8;
-    let is_joint = |byte: &u8| matches!(byte, b'-' | b'_' | b'.' | b'|' | b'#');
-    let mut at = 0;
-    for word in text.split(is_joint) {
-        let is_id = word.iter().all(u8::is_ascii_hexdigit)
-            && (word.len() >= RANDOM_DIGITS_MIN || at > 0 && word.iter().any(u8::is_ascii_digit));
-        if is_id {
-            return at;
+    let is_id = |start: usize, end: usize, seen: u8| {
+        seen & NOT_HEXADECIMAL == 0 && (end - start >= RANDOM_DIGITS_MIN || start > 0 && seen & DIGIT != 0)
+    };
+    let mut start = 0;
+    let mut seen = 0;
+    for (at, byte) in text.iter().enumerate() {
+        match KINDS[usize::from(*byte)] {
+            JOINT if is_id(start, at, seen) => return start,
+            JOINT => (start, seen) = (at + 1, 0),
+            kind => seen |= kind,
         }
-        at += word.len() + 1;
+    }
+    if is_id(start, text.len(), seen) {
+        return start;
     }
     let rest = text.get(1..).unwrap_or_default();
-    let end = rest.iter().position(u8::is_ascii_digit).or_else(|| Some(rest.iter().position(is_joint)? + 1));
+    let end = find(rest, DIGIT).or_else(|| Some(find(rest, JOINT)? + 1));
     end.map_or(text.len(), |end| end + 1)
 }
 
