@@ -61,7 +61,10 @@ impl Archive {
             } else {
                 ""
             };
-            self.miss(path, &format!("{lines} in a form from which keys cannot be removed{hint}"));
+            self.miss(
+                path,
+                &format!("{lines} that may hold keys, such as audit lines or converted ones{hint}"),
+            );
         }
         self.add(path, text.as_bytes())
     }

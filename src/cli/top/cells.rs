@@ -80,6 +80,8 @@ pub(super) fn method_name(request: &str) -> String {
 pub(super) fn keys_name(keys: &TopKeys, wildcard: &str) -> String {
     match keys {
         TopKeys::Key(key) => on_one_line(key),
+        // As a group, it also has the keys that begin with a random ID, and none of another group.
+        TopKeys::Prefix(prefix) if prefix.is_empty() && wildcard.is_empty() => "(no prefix)".into(),
         TopKeys::Prefix(prefix) if prefix.is_empty() => "(all keys)".into(),
         TopKeys::Prefix(prefix) => on_one_line(prefix) + wildcard,
     }

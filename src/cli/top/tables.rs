@@ -136,6 +136,8 @@ pub(super) fn rankings(report: &TopReport, room: Room) -> String {
 
 /// As [`rankings`], with one line for each measure.
 pub(super) fn first_ranks(report: &TopReport, room: Room) -> String {
+    // This table has the most columns, and the work's table names the same clients at more length.
+    let room = Room { client_chars: room.client_chars * 3 / 4, ..room };
     let rows = MEASURES.into_iter().enumerate().skip(REQUESTS).filter_map(|(measure, heading)| {
         let mut row = ranked(report, measure, 0, room)?;
         row.insert(0, heading.to_lowercase());
