@@ -1,6 +1,8 @@
 """One node. The test starts it itself, because its settings, its disk and its exit code are under test."""
 
 import contextlib
+import os
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -71,6 +73,17 @@ class Member:
             self.process.kill()
             self.process.wait()
         self.process = None
+
+    def pause(self) -> None:
+        """Returns once all threads have stopped, which the signal alone does not ensure."""
+        assert self.process
+        self.process.send_signal(signal.SIGSTOP)
+        # WNOWAIT leaves an exit for `exit_code` to find.
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def resume(self) -> None:
+        assert self.process
+        self.process.send_signal(signal.SIGCONT)
 
     def exit_code(self) -> int | None:
         return self.process.poll() if self.process else None

@@ -1,7 +1,6 @@
 """Earlier copies of a directory, and restored copies of the cluster."""
 
 import shutil
-import signal
 import time
 from pathlib import Path
 
@@ -79,13 +78,12 @@ def restored_copy_asks_first(t: Trial) -> None:
     absent.kill()
 
     put_back(first, copy)
-    assert slow.process
-    slow.process.send_signal(signal.SIGSTOP)
+    slow.pause()
     first.start()
     t.until("the copy responds", first.status)
     if poll(lambda: first.request("GET", f"/v1/kv/{COLD}?timeout=1s").status == 200, OBSERVATION_S):
         raise Failed("the old copy serves")
-    slow.process.send_signal(signal.SIGCONT)
+    slow.resume()
     absent.start()
     t.until("the copy has made way", t.replaced)
     t.finish(replaced=first)

@@ -7,6 +7,7 @@ import itertools
 import os
 import shutil
 import time
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
@@ -151,9 +152,8 @@ def unreadable_state_at_start(t: Trial) -> None:
         t.finish()
 
 
-@row
-def read_errors_at_all_starts(t: Trial) -> None:
-    """Shared storage fails while all members start. They use their states once it works again."""
+@contextlib.contextmanager
+def all_started_unreadable(t: Trial) -> Iterator[None]:
     for member in t.begin():
         member.kill()
         member.intercept_disk()
@@ -162,8 +162,32 @@ def read_errors_at_all_starts(t: Trial) -> None:
             errors.enter_context(member.failing("read", damage.STATE, errno.EIO))
             member.start()
         t.until("all run without a state", lambda: all(("state_damaged", each.name) in each.findings() for each in t.members))
+        yield
+
+
+@row
+def read_errors_at_all_starts(t: Trial) -> None:
+    """Shared storage fails while all members start. Each uses its state once it works again."""
+    # A member that hears of another's state first takes a snapshot instead, so only one runs at a time.
+    with all_started_unreadable(t):
+        for member in t.members:
+            member.pause()
+    for member in t.members:
+        member.resume()
+        t.until(f"{member} starts with its state", lambda member=member: "can be read again" in member.output())
+        member.pause()
+    for member in t.members:
+        member.resume()
     t.finish()
     equal([member.set_aside() for member in t.members], [[], [], []])
+
+
+@row
+def read_errors_end_for_all(t: Trial) -> None:
+    """The same, but the members race: the first uses its state, and the others theirs or its snapshot."""
+    with all_started_unreadable(t):
+        pass
+    t.finish()
 
 
 @long_row
