@@ -17,7 +17,7 @@ use super::request_metrics::RouteMetrics;
 use super::routes::{FOR_CLIENTS, NO_METHOD, NO_PATH, OPTIONS, REPORTS, Route, RouteHandler};
 use super::{HttpResult, Problem, Scenarios};
 use crate::api::grpc::Gateway;
-use crate::api::request::body::discard;
+use crate::api::request::body::discarded_if_unread;
 use crate::api::request::call::{CallTerms, admit};
 use crate::api::request::leader::{check_leader, while_led};
 use crate::api::request::operation::{Operation, RequestKind};
@@ -100,6 +100,7 @@ impl HttpRoutes {
     pub(super) async fn respond(&self, found: HttpRoute, request: Request) -> Response<Body> {
         let (route, metrics) = &self.rows[found.row];
         let operation = &found.operation;
+        let request = request.map(discarded_if_unread);
         let method = request.method().clone();
         let started = Instant::now();
         let pending = metrics.begin(started);
@@ -140,19 +141,8 @@ impl HttpRoutes {
         let timeout = head.uri.query().filter(|_| !service.access().knows_access()).and_then(timeout_in);
         let terms =
             CallTerms { kind: operation.kind, started: record.started, timeout, requires_leader: false };
-        let admitted = admit(service, operation, (head.method.as_str(), &head), terms, &record.trace)
-            .await
-            .and_then(|mut call| {
-                call.terms.requires_leader = check_leader(service, &head.headers, operation.kind)?;
-                Ok(call)
-            });
-        let call = match admitted {
-            Ok(call) => call,
-            Err(error) => {
-                discard(body);
-                return Err(error.into());
-            }
-        };
+        let mut call = admit(service, operation, (head.method.as_str(), &head), terms, &record.trace).await?;
+        call.terms.requires_leader = check_leader(service, &head.headers, operation.kind)?;
         let request = Request::from_parts(head, body);
         let line = service.audit().begin_route(&call.permit, operation.need);
         let result = match handler {

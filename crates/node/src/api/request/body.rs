@@ -334,6 +334,48 @@ pub(in crate::api) fn discard(mut body: Body) {
     });
 }
 
+/// Makes `body` be [discarded](discard) if it is dropped unread, as by a handler that refuses the query.
+///
+/// The HTTP library would otherwise close the connection unannounced, and the client's next request on it would fail.
+pub(in crate::api) fn discarded_if_unread(body: Body) -> Body {
+    if body.is_end_stream() { body } else { Body::new(UnreadBody { body, was_polled: false }) }
+}
+
+struct UnreadBody {
+    body: Body,
+    /// Whoever has begun to read decides about the rest.
+    was_polled: bool,
+}
+
+impl HttpBody for UnreadBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        self.was_polled = true;
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for UnreadBody {
+    fn drop(&mut self) {
+        if !self.was_polled {
+            discard(std::mem::take(&mut self.body));
+        }
+    }
+}
+
 async fn read_discarding(body: &mut Body) {
     let mut total = 0;
     while let Some(Ok(frame)) = body.frame().await {

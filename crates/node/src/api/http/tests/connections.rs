@@ -85,6 +85,27 @@ async fn requests_follow_one_another_on_a_connection() {
     assert_eq!(answers.matches("HTTP/1.1 200 OK").count(), 3);
 }
 
+#[tokio::test]
+async fn a_connection_outlasts_a_request_that_is_refused_before_its_body_arrives() {
+    let server = TestServer::start().await;
+    for (line, status) in [("PUT /v1/kv/a?unknown=1", 400), ("PUT /v1/nothing", 404), ("PUT /v1/status", 405)]
+    {
+        let mut stream = TcpStream::connect(server.addr).await.unwrap();
+        let head = format!("{line} HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut status_line = [0; 12];
+        stream.read_exact(&mut status_line).await.unwrap();
+        assert_eq!(status_line, format!("HTTP/1.1 {status}").as_bytes());
+        stream
+            .write_all(&[b"one", &GET[..GET.len() - 2], b"Connection: close\r\n\r\n"].concat())
+            .await
+            .unwrap();
+        let mut rest = String::new();
+        stream.read_to_string(&mut rest).await.unwrap();
+        assert!(rest.contains("HTTP/1.1 200 OK"), "{line}: {rest}");
+    }
+}
+
 /// Long enough for a request to be sent on a busy machine.
 fn idle() -> HttpSettings {
     HttpSettings { idle_timeout: Duration::from_millis(250), ..HttpSettings::default() }
