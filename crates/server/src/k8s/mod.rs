@@ -61,11 +61,19 @@ pub enum KubeError {
     #[error("this process is not running in Kubernetes, or has no service account: {0}")]
     Config(String),
     /// The API server refused, or could not be reached.
-    #[error("the Kubernetes API: {0}")]
+    #[error("the Kubernetes API: {}", described(.0))]
     Api(#[from] Box<kube::Error>),
     /// No answer in time.
     #[error("the Kubernetes API did not respond in time")]
     Timeout,
+}
+
+/// The library's own text of a refusal ends with a dump of the whole response.
+fn described(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => format!("{} (HTTP {})", status.message.trim_end(), status.code),
+        other => other.to_string(),
+    }
 }
 
 impl From<kube::Error> for KubeError {

@@ -419,3 +419,11 @@ async fn events_never_wait_and_too_many_are_dropped() {
     eventually("a try", || server.count("POST events") > 0).await;
     assert!(server.count("POST events") <= 2);
 }
+
+#[test]
+fn a_refusal_is_shown_by_its_message_and_code() {
+    let status =
+        json!({"message": "pod kv-0 does not have a host assigned", "reason": "BadRequest", "code": 400});
+    let error = super::KubeError::from(kube::Error::Api(serde_json::from_value(status).unwrap()));
+    assert_eq!(error.to_string(), "the Kubernetes API: pod kv-0 does not have a host assigned (HTTP 400)");
+}
