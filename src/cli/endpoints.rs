@@ -161,6 +161,11 @@ impl Endpoints {
         self.kube.as_deref()
     }
 
+    pub(super) fn are_default(&self) -> bool {
+        let addresses = self.given().into_iter().map(|endpoint| endpoint.address.to_string());
+        self.kube.is_none() && addresses.eq(DEFAULT.split(','))
+    }
+
     /// In the order given, or of the pods' names.
     pub(super) fn all(&self) -> Result<Vec<Endpoint>, CliError> {
         let Some(name) = self.kube() else { return Ok(self.given()) };

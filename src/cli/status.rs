@@ -66,7 +66,7 @@ struct EndpointStatus {
 
 /// Prints the state of every node that can be reached.
 pub(super) fn run(args: &StatusFlags) -> Result<(), CliError> {
-    let answers = match args.wait {
+    let mut answers = match args.wait {
         None => block_on(ask_all(args))?,
         Some(longest) => match block_on(unless_interrupted(wait(args, longest.0)))? {
             Some(answers) => answers,
@@ -74,7 +74,12 @@ pub(super) fn run(args: &StatusFlags) -> Result<(), CliError> {
         },
     };
     let printed = match args.output.layout() {
-        Layout::Table => print::text(&(table(&answers) + &health(&answers, args.advice).unwrap_or_default())),
+        Layout::Table => {
+            if args.client.endpoints.are_default() {
+                drop_vacant(&mut answers);
+            }
+            print::text(&(table(&answers) + &health(&answers, args.advice).unwrap_or_default()))
+        }
         Layout::Json => print::json(&answers),
     };
     if let Some(several) = several_clusters(&answers) {
@@ -87,6 +92,20 @@ pub(super) fn run(args: &StatusFlags) -> Result<(), CliError> {
         if is_available { Ok(()) } else { Err(CliError::Negative(Outcome::Unavailable)) }
     } else {
         Err(CliError::Detailed(Outcome::Unavailable, "no node is reachable; check --endpoints".to_owned()))
+    }
+}
+
+/// Leaves out the silent endpoints at whose ports no member can be. The default ones are a guess, and on a member's own machine
+/// two of them would look like dead members.
+fn drop_vacant(answers: &mut Vec<EndpointStatus>) {
+    let port = |address: &str| address.rsplit(':').next().map(str::to_owned);
+    let statuses = answers.iter().filter_map(|answer| answer.status.as_ref());
+    let members = statuses.flat_map(|status| status.voters.iter().chain(&status.learners));
+    let ports: Option<Vec<_>> = members.map(|member| port(member.client_addr.as_deref()?)).collect();
+    if let Some(ports) = ports.filter(|ports| !ports.is_empty()) {
+        answers.retain(|answer| {
+            answer.status.is_some() || port(&answer.endpoint).is_some_and(|own| ports.contains(&own))
+        });
     }
 }
 
@@ -253,14 +272,15 @@ fn table(answers: &[EndpointStatus]) -> String {
     text + &summary(answers).unwrap_or_default() + &rollback(answers).unwrap_or_default()
 }
 
-/// Says whether a rollback is possible, in the words of the most up-to-date node that knows. Without a recent upgrade, nobody asks.
+/// Says whether a rollback is possible, in the words of the most up-to-date node of the newest version. Without a recent upgrade, nobody asks.
 fn rollback(answers: &[EndpointStatus]) -> Option<String> {
     let known =
         answers.iter().filter_map(|answer| answer.status.as_ref().zip(answer.extras.rollback.as_ref()));
     if known.clone().all(|(_, rollback)| rollback.settled) {
         return None;
     }
-    let (_, rollback) = known.max_by_key(|(status, _)| status.applied_index)?;
+    // A member that is not upgraded yet speaks of going back to the version before its own.
+    let (_, rollback) = known.max_by_key(|(status, _)| (status.feature_level, status.applied_index))?;
     Some(format!("{}\n", terminal::escaped(rollback.summary.as_bytes())))
 }
 
@@ -368,7 +388,9 @@ fn row(answer: &EndpointStatus, status: &StatusReport) -> [String; 8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{FeatureLevel, LogIndex, Revision, Term};
+    use crate::client::internal::RollbackReport;
+    use crate::client::wire::MemberReport;
+    use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
     fn report(name: &str) -> StatusReport {
         StatusReport {
@@ -406,6 +428,53 @@ mod tests {
         assert_eq!(unready(&answer(None, Some("refused"))).unwrap(), "a:1: refused");
         let healthy = StatusReport { healthy: true, ..report("one") };
         assert_eq!(unready(&answer(Some(healthy), None)), None);
+    }
+
+    fn answered(endpoint: &str, status: Option<StatusReport>) -> EndpointStatus {
+        EndpointStatus { endpoint: endpoint.to_owned(), status, extras: StatusExtras::default(), error: None }
+    }
+
+    #[test]
+    fn a_silent_default_endpoint_is_shown_only_if_a_member_may_be_there() {
+        let shown = |addresses: &[Option<&str>]| {
+            let member = |address: &Option<&str>| MemberReport {
+                node_id: NodeId(1),
+                name: String::new(),
+                client_addr: address.map(str::to_owned),
+            };
+            let status = StatusReport { voters: addresses.iter().map(member).collect(), ..report("one") };
+            let mut answers =
+                vec![answered("127.0.0.1:7001", Some(status)), answered("127.0.0.1:7003", None)];
+            drop_vacant(&mut answers);
+            answers.len()
+        };
+        assert_eq!(shown(&[Some("kv-0:7001"), Some("kv-1:7001")]), 1);
+        assert_eq!(shown(&[Some("127.0.0.1:7001"), Some("localhost:7003")]), 2);
+        assert_eq!(shown(&[Some("127.0.0.1:7001"), None]), 2);
+        assert_eq!(shown(&[]), 2);
+    }
+
+    #[test]
+    fn during_an_upgrade_the_new_version_says_whether_a_rollback_is_possible() {
+        let answer = |level, applied, summary: &str| {
+            let status = StatusReport {
+                feature_level: FeatureLevel(level),
+                applied_index: LogIndex(applied),
+                ..report("one")
+            };
+            let mut answer = answered("a:1", Some(status));
+            answer.extras.rollback = Some(RollbackReport {
+                possible: level == 9,
+                summary: summary.into(),
+                finalizes_in_s: None,
+                settled: false,
+            });
+            answer
+        };
+        assert_eq!(
+            rollback(&[answer(9, 5, "possible"), answer(8, 6, "not possible")]).unwrap(),
+            "possible\n"
+        );
     }
 
     #[test]

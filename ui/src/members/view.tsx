@@ -32,7 +32,9 @@ export function MembersView() {
   const leader = leaderOf(known);
   const mayChange = allows.value?.administration;
   const obstacle = outage.value ?? (leader ? null : 'no leader is reporting');
-  const rollback = leader?.status?.rollback ?? known.members.get(known.here ?? '')?.status?.rollback;
+  const here = known.members.get(known.here ?? '')?.status;
+  // A leader that is not upgraded yet speaks of going back to the version before its own.
+  const rollback = (leader?.status?.version === here?.version ? leader?.status?.rollback : undefined) ?? here?.rollback;
   const showsActions = mayChange && !obstacle;
   return (
     <section aria-labelledby="members">
