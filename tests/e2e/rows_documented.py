@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
@@ -141,13 +140,10 @@ def guide(test):
         reader = Reader(cluster, cleanup)
         reader.write("restore.yaml", block(cluster, "backup.md", "name: kuberaft-restore"))
         monitoring_types(cluster, cleanup)
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
         reader.own.update({
             "^helm install .*": rf"\g<0> --set persistence.storageClassName={expandable_class(cluster, cleanup)}",
             "BUCKET": BUCKET, "KEY_ID=…": f"KEY_ID={USER}", "ACCESS_KEY=…": f"ACCESS_KEY={PASSWORD}",
             "AWS_REGION=eu-west-1": f"AWS_ENDPOINT_URL={store.endpoint}",
-            r"127\.0\.0\.1:7001": f"127.0.0.1:{port}", " 7001 &": f" {port}:7001 &",
         })
         cleanup.callback(cluster.purge)
         cleanup.callback(cluster.kubectl, "delete", "--ignore-not-found", "secret/backup-credentials", "pod/kuberaft-restore",
