@@ -50,7 +50,8 @@ def settings_after(helm, chart, revisions):
 
 def check_manual():
     blocks = re.findall(r"```yaml\n(.*?)```", Path(ROOT, "docs/access.md").read_text(), re.DOTALL)
-    values, pod = (yaml.safe_load(next(each for each in blocks if text in each)) for text in ("serviceAccounts:", "kind: Pod"))
+    values = yaml.safe_load(next(each for each in blocks if "serviceAccounts:" in each))
+    _account, pod = yaml.safe_load_all(next(each for each in blocks if "kind: Pod" in each))
     token = pod["spec"]["volumes"][0]["projected"]["sources"][0]["serviceAccountToken"]
     if "audience" in values["auth"] or token["audience"] != DEFAULT:
         problem("the example in docs/access.md does not use the default audience")

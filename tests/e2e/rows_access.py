@@ -29,9 +29,9 @@ def install(test, *more):
 def start_tenant(test, name):
     """The pod of docs/access.md, which watches its prefix. Further containers keep writing there and reading the other's."""
     cluster = test.cluster
-    cluster.kubectl("create", "serviceaccount", name, check=False)
+    account, pod = json.loads(json.dumps(manifests(cluster, "access.md", "serviceAccountName")).replace("shop", name))
+    cluster.kubectl("apply", "-f", "-", input=json.dumps(account))
     cluster.kubectl("delete", "pod", name, "--ignore-not-found", "--grace-period=1")
-    pod = json.loads(json.dumps(manifests(cluster, "access.md", "serviceAccountName")[0]).replace("shop", name))
     spec = pod["spec"]
     token = spec["volumes"][0]["projected"]["sources"][0]["serviceAccountToken"]
     token.update(audience=token["audience"].replace(".default", f".{cluster.namespace}"), expirationSeconds=TOKEN_SECONDS)
