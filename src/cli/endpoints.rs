@@ -183,6 +183,14 @@ impl Endpoints {
         Ok(endpoints.collect())
     }
 
+    /// Returns the pod that one of [`Endpoints::all`] leads to, with `--kube`.
+    pub(super) fn pod_at(&self, endpoint: &Endpoint) -> Option<&str> {
+        let forwarded = self.forwarded.get()?;
+        let at =
+            forwarded.addresses.iter().position(|own| own.to_string() == endpoint.address.to_string())?;
+        forwarded.pods.get(at).map(String::as_str)
+    }
+
     fn given(&self) -> Vec<Endpoint> {
         let endpoint =
             |given: &Given| Endpoint { address: given.address.clone(), is_tls: given.is_tls(&self.tls) };

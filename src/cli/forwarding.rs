@@ -28,6 +28,8 @@ pub(super) struct ForwardedPorts {
     pub(super) stateful_set: String,
     /// In the order of the pods' names.
     pub(super) addresses: Vec<SocketAddr>,
+    /// The pod of each address, if it has its own.
+    pub(super) pods: Vec<String>,
     /// Whether the pods speak TLS there.
     pub(super) is_tls: bool,
 }
@@ -97,7 +99,8 @@ async fn open(name: &str, ports: Ports) -> Result<(ForwardedPorts, Vec<Tunnel>),
     }
     let addresses = tunnels.iter().map(|tunnel| tunnel.listener.local_addr()).collect::<Result<_, _>>();
     let addresses = addresses.map_err(|error| CliError::Failed(error.to_string()))?;
-    Ok((ForwardedPorts { stateful_set, addresses, is_tls: set.is_client_tls }, tunnels))
+    let pods = tunnels.iter().filter_map(|tunnel| tunnel.target.fixed.clone()).collect();
+    Ok((ForwardedPorts { stateful_set, addresses, pods, is_tls: set.is_client_tls }, tunnels))
 }
 
 fn failed(error: &KubeError) -> CliError {

@@ -44,8 +44,8 @@ pub(super) struct StatusFlags {
     #[arg(long, value_name = "DURATION")]
     wait: Option<Span>,
 
-    /// With --wait, first wait for the rollout of this StatefulSet, in the namespace of this pod or of the kubeconfig
-    #[arg(long, value_name = "NAME", requires = "wait")]
+    /// With --wait, first wait for the rollout of this StatefulSet, by default in the namespace of --kube, this pod or the kubeconfig
+    #[arg(long, value_name = "[NAMESPACE/]NAME", requires = "wait")]
     statefulset: Option<String>,
 
     #[command(flatten)]
@@ -91,7 +91,8 @@ pub(super) fn run(args: &StatusFlags) -> Result<(), CliError> {
         let is_available = reports.any(|status| status.healthy && status.leader.is_some());
         if is_available { Ok(()) } else { Err(CliError::Negative(Outcome::Unavailable)) }
     } else {
-        Err(CliError::Detailed(Outcome::Unavailable, "no node is reachable; check --endpoints".to_owned()))
+        let suspect = if args.client.endpoints.kube().is_some() { "the pods" } else { "--endpoints" };
+        Err(CliError::Detailed(Outcome::Unavailable, format!("no node is reachable; check {suspect}")))
     }
 }
 
@@ -122,7 +123,11 @@ async fn wait(args: &StatusFlags, longest: Duration) -> Result<Option<Vec<Endpoi
     let deadline = Instant::now() + longest;
     let mut rollout = None;
     if let Some(name) = &args.statefulset {
-        let connected = StatefulSetRollout::connect(name).await;
+        let name = match args.client.endpoints.kube().and_then(|kube| kube.split_once('/')) {
+            Some((namespace, _)) if !name.contains('/') => format!("{namespace}/{name}"),
+            _ => name.clone(),
+        };
+        let connected = StatefulSetRollout::connect(&name).await;
         rollout = Some(connected.map_err(|error| CliError::Failed(error.to_string()))?);
     }
     let mut said = String::new();
@@ -237,7 +242,17 @@ async fn ask_each(args: &StatusFlags, endpoints: Vec<Endpoint>) -> Result<Vec<En
     let answers = answers.into_iter().map(|(_, endpoint, asked)| {
         let (status, extras, error) = match asked {
             Ok((status, extras)) => (Some(status), extras, None),
-            Err(error) => (None, StatusExtras::default(), Some(with_likely_cause(&error))),
+            Err(error) => {
+                let why = match (args.client.endpoints.pod_at(&endpoint), &error) {
+                    // The tunnel closes a connection that it cannot carry to the pod.
+                    (Some(pod), ClientError::NotSent(_) | ClientError::Broken(_)) => {
+                        format!("pod {pod}: cannot connect to it; `kubectl describe pod` may show why")
+                    }
+                    (Some(pod), error) => format!("pod {pod}: {error}"),
+                    (None, error) => with_likely_cause(error),
+                };
+                (None, StatusExtras::default(), Some(why))
+            }
         };
         EndpointStatus { endpoint: endpoint.to_string(), status, extras, error }
     });

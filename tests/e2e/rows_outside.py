@@ -19,7 +19,7 @@ def from_outside(test):
     """`--kube`: a key written and read, the state of all pods, and the page."""
     command(test, "put", "outside", "hello")
     expect(command(test, "get", "outside").strip() == "hello", "the key is not what was written")
-    seen = command(test, "status", "--output=table").count("127.0.0.1:")
+    seen = command(test, "status", "--output=table", "--wait=50s", f"--statefulset={SET}").count("127.0.0.1:")
     expect(seen >= 3, f"{seen} pods were asked, not 3")
     words = [binary(), "ui", f"--kube={test.cluster.namespace}/{SET}"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as page:

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterator
 
 from cluster import RELEASE, SET, Cluster, command, names, pod_name
+from environment import binary
 from rows import Test, expect, row
 from rows_repair import recover
 
@@ -183,7 +184,10 @@ def replace_member_of_dead_node(test: Test, is_object_deleted: bool) -> str:
                 cluster.kubectl("delete", "node", node)
             else:
                 follow(advice, "taint")
-            follow(event(cluster, "PodStuck", f"Pod {pod} is not scheduled"), "delete")
+            unscheduled = event(cluster, "PodStuck", f"Pod {pod} is not scheduled")
+            status = command(binary(), "status", "--output=table", f"--kube={cluster.namespace}/{SET}")
+            expect(f"pod {pod}: " in status and "--endpoints" not in status, f"status does not name the pod: {status}")
+            follow(unscheduled, "delete")
             measured.whole()
         finally:
             cluster.kubectl("taint", "node", node, "node.kubernetes.io/out-of-service-", check=False)

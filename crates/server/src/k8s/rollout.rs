@@ -8,6 +8,7 @@ use super::{KubeError, answer};
 /// A StatefulSet that is waited for. Needs the right to `get` it, and no other.
 pub struct StatefulSetRollout {
     stateful_sets: Api<StatefulSet>,
+    namespace: String,
     name: String,
 }
 
@@ -23,14 +24,15 @@ pub enum RolloutProgress {
 }
 
 impl StatefulSetRollout {
-    /// The StatefulSet of this name in the namespace of this pod, or of the user's kubeconfig.
+    /// The StatefulSet `[NAMESPACE/]NAME`, by default in the namespace of this pod, or of the user's kubeconfig.
     ///
     /// # Errors
     /// There is no configuration to reach an API server with.
     pub async fn connect(name: &str) -> Result<Self, KubeError> {
         let config = super::proxy::infer_config().await?;
-        let client = Client::try_from(config)?;
-        Ok(Self { stateful_sets: Api::default_namespaced(client), name: name.to_owned() })
+        let (namespace, name) = name.split_once('/').unwrap_or((&config.default_namespace, name));
+        let (namespace, name) = (namespace.to_owned(), name.to_owned());
+        Ok(Self { stateful_sets: Api::namespaced(Client::try_from(config)?, &namespace), namespace, name })
     }
 
     /// Reads it again.
@@ -39,9 +41,9 @@ impl StatefulSetRollout {
     /// The API server does not answer, or refuses.
     pub async fn progress(&self) -> Result<RolloutProgress, KubeError> {
         let set = answer(self.stateful_sets.get_opt(&self.name)).await?;
-        let name = &self.name;
+        let Self { namespace, name, .. } = self;
         Ok(set.map_or_else(
-            || RolloutProgress::Waiting(format!("there is no StatefulSet {name}")),
+            || RolloutProgress::Waiting(format!("there is no StatefulSet {name} in namespace {namespace}")),
             |set| progress(&set),
         ))
     }
