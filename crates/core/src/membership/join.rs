@@ -119,7 +119,7 @@ pub fn on_join(view: &ClusterView<'_>, new: &NewMember) -> JoinStep {
             let why = format!(
                 "the name {name:?} belongs to member {holder}, unreachable for {} s; it will be replaced \
                  after {} s (the members' --replace-after), or immediately after `kuberaft member remove \
-                 {holder}`",
+                 {holder}`, after which an unlisted name needs `kuberaft member add`",
                 silent.as_secs(),
                 wanted.as_secs_f64()
             );
