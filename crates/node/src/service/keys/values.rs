@@ -40,7 +40,7 @@ pub(crate) fn take_cached(row: &mut Row) -> bool {
 
 impl KeyOps<'_> {
     /// Tries a write that looks into values on a copy of the state. An entry that needs a value of which no member has a good copy
-    /// would end them all, at each start.
+    /// would stop apply on all of them.
     pub(super) async fn rehearse(
         self,
         permit: &Permit,
