@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 
@@ -23,10 +22,10 @@ OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.80.1"
 
 
 class Reader:
-    """A shell with the chart, `kuberaft`, and the test's namespace as its default. `cleanup` ends all that it starts."""
+    """A shell with the chart, `kuberaft`, and the test's namespace as its default. `cleanup` removes its folder."""
 
     def __init__(self, cluster, cleanup):
-        self.cluster, self.cleanup, self.count = cluster, cleanup, 0
+        self.cluster, self.count = cluster, 0
         self.folder = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="kuberaft-e2e-"))
         os.symlink(os.path.join(ROOT, "charts"), os.path.join(self.folder, "charts"))
         os.symlink(os.path.abspath(binary()), os.path.join(self.folder, "kuberaft"))
@@ -46,11 +45,6 @@ class Reader:
         self.count += 1
         for example, own in self.own.items():
             line = re.sub(example, own, line)
-        if line.endswith("&"):
-            process = subprocess.Popen(["sh", "-c", f"exec {line[:-1]}"], stdout=subprocess.DEVNULL, **self.shell)
-            self.cleanup.enter_context(process)
-            self.cleanup.callback(process.terminate)
-            return
         printed = command("sh", "-c", line, **self.shell)
         expect("get greeting" not in line or printed.strip() == "hello", f"{line} prints {printed}")
 
