@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { after, before, describe, test } from 'node:test';
-import { assertFits, assertStripsAreLegible, browser, button, close, inEveryLook, open, region, row, says, visit } from './browser.mjs';
+import { assertFits, assertStripsAreLegible, browser, button, close, inEveryLook, open, region, rewriteStatus, row, says, visit } from './browser.mjs';
 import { Cluster, certificate, status, until } from './cluster.mjs';
 
 describe('three nodes of kuberaft dev', () => {
@@ -43,6 +43,20 @@ describe('three nodes of kuberaft dev', () => {
       await page.locator(isThere).first().waitFor({ state: 'attached' });
       await assertFits(page, `long-names-${view.toLowerCase()}`);
     }
+    await close(page);
+  });
+
+  test('during an upgrade, the new version says whether a rollback is possible', async () => {
+    const statuses = await Promise.all(dev.nodes.map(({ url }) => status(url)));
+    const upgraded = dev.nodes[statuses.findIndex(({ role }) => role !== 'leader')];
+    const page = await open(upgraded.url, 'members');
+    await rewriteStatus(page, (own, name) => {
+      const possible = own.name === name;
+      own.rollback = { possible, summary: possible ? 'It is possible.' : 'It is not possible.' };
+      if (!possible) own.version = 'earlier';
+    }, upgraded.name);
+    await page.locator('td', { hasText: 'earlier' }).nth(1).waitFor();
+    await page.locator('.rollback', { hasText: 'It is possible.' }).waitFor();
     await close(page);
   });
 
