@@ -452,12 +452,13 @@ mod tests {
     #[test]
     fn a_silent_default_endpoint_is_shown_only_if_a_member_may_be_there() {
         let shown = |addresses: &[Option<&str>]| {
-            let member = |address: &Option<&str>| MemberReport {
+            let member = |address: Option<&str>| MemberReport {
                 node_id: NodeId(1),
                 name: String::new(),
                 client_addr: address.map(str::to_owned),
             };
-            let status = StatusReport { voters: addresses.iter().map(member).collect(), ..report("one") };
+            let status =
+                StatusReport { voters: addresses.iter().copied().map(member).collect(), ..report("one") };
             let mut answers =
                 vec![answered("127.0.0.1:7001", Some(status)), answered("127.0.0.1:7003", None)];
             drop_vacant(&mut answers);
