@@ -153,6 +153,14 @@ impl TlsFlags {
         };
         Connector::new(&settings).map_err(|error| CliError::Failed(error.to_string()))
     }
+
+    /// Returns the token of the members' secret, if that is given.
+    pub(super) fn administrator_token(&self) -> Result<Option<Credentials>, CliError> {
+        let Some(path) = &self.secret else { return Ok(None) };
+        let identity = PeerSecrets::read(path).and_then(|secrets| secrets.administrator());
+        let identity = identity.map_err(|error| CliError::Failed(error.to_string()))?;
+        Ok(Credentials::token(identity.token()).ok())
+    }
 }
 
 impl Endpoints {
@@ -213,11 +221,7 @@ impl Endpoints {
 
     /// A user's credentials, or else the token of the members' secret: a node with TLS may not ask for a certificate.
     pub(super) fn credentials(&self) -> Result<Option<Credentials>, CliError> {
-        let own = self.auth.credentials()?;
-        let (None, Some(path)) = (&own, &self.tls.secret) else { return Ok(own) };
-        let identity = PeerSecrets::read(path).and_then(|secrets| secrets.administrator());
-        let identity = identity.map_err(|error| CliError::Failed(error.to_string()))?;
-        Ok(Credentials::token(identity.token()).ok())
+        self.auth.credentials()?.map_or_else(|| self.tls.administrator_token(), |own| Ok(Some(own)))
     }
 }
 

@@ -3,6 +3,7 @@
 import json
 import signal
 import subprocess
+import tempfile
 
 from cluster import SET, STUCK_S, Failed, command
 from documented import shell_command
@@ -83,3 +84,22 @@ def interrupted(test):
     expect(process.returncode == 1 and "healing active faults" in said, f"exit code {process.returncode}: {said}")
     test.cluster.settle(3)
     return "Ctrl-C heals a cut node"
+
+
+@row(is_fresh=True)
+def chaos_authenticated(test):
+    """With authentication, `kuberaft chaos --kube` asks for credentials, and works with the members' secret."""
+    cluster = test.cluster
+    cluster.purge()
+    cluster.install("--set=auth.enabled=true")
+    cluster.settle(3)
+    words = chaos(test, ["delete:leader"], BROKEN_S)
+    refused = subprocess.run(words, capture_output=True, text=True, timeout=STUCK_S, check=False)
+    expect(refused.returncode == 1 and "credentials" in refused.stderr, f"without the secret: {refused.stderr}")
+    with tempfile.NamedTemporaryFile("w") as secret:
+        secret.write(cluster.kubectl("get", "secret", f"{SET}-peer", "--template={{.data.secret | base64decode}}"))
+        secret.flush()
+        report = json.loads(command(*words, f"--peer-secret-file={secret.name}"))
+    expect(report["ok"] and all(one["checked"] for one in report["guarantees"]), f"with the secret: {report}")
+    cluster.purge()
+    return f"{report['final']['acknowledged_writes']} writes, none lost"

@@ -17,6 +17,7 @@ pub mod internal {
     };
     pub use crate::chaos::faults::{Fault, FaultPlan, PlanError, StrikeKind, is_whom, parse as parse_fault};
     pub use crate::chaos::health::{ClusterHealth, Misunderstanding, misunderstanding};
+    pub use crate::chaos::reach::authenticated;
     pub use crate::chaos::relays::{Relay, RelayMode, RelaySpeed};
     pub use crate::chaos::report::{JudgedRound, JudgedRun, Verdict, rounds_table};
     pub use crate::chaos::rounds::{RoundRow, Rounds, StrikeOutcome, StrikeProgress};

@@ -283,6 +283,7 @@ async fn strike<T: FaultTarget>(
         plan,
         hold: args.hold.0,
         settle: args.settle.map_or(if args.kube { SETTLE_KUBE } else { SETTLE_DEV }, |span| span.0),
+        credentials: args.tls.administrator_token()?,
     };
     let mut observe = progress(&rounds);
     let StrikeOutcome { rows, last, guarantees, problems } =

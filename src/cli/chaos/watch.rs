@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use kuberaft_chaos::internal::{
-    Control, JudgedRun, UnderTls, WatchProgress, misunderstanding, rounds_table, serve_control,
+    Control, JudgedRun, UnderTls, WatchProgress, authenticated, misunderstanding, rounds_table, serve_control,
 };
 use tokio::net::TcpListener;
 
@@ -221,7 +221,9 @@ pub(super) fn run(args: &Watch) -> Result<(), CliError> {
     let run = block_on(async {
         let mut signals = StopSignals::new()?;
         let listener = listen(&args.listen).await?;
-        let (members, service) = (args.members().await?, args.service().await?);
+        let token = args.tls.administrator_token()?;
+        let members = authenticated(args.members().await?, token.clone());
+        let service = args.service().await?.map(|service| authenticated(service, token));
         let run = settings.run.clone();
         note!("run {run}: waiting for a member that accepts writes");
         let load = tokio::select! {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::chaos::Reach;
+use crate::client::{Client, Credentials};
 use crate::store::Store;
 use crate::store::internal::{Dial, Dialing, dialing};
 
@@ -12,17 +13,33 @@ pub(crate) struct AppClient {
     pub(super) store: Store,
     /// For calls of etcd's API.
     pub(super) dial: Arc<dyn Dial>,
+    pub(super) credentials: Option<Credentials>,
 }
 
 pub(crate) type NewClient<'a> = dyn Fn(usize) -> AppClient + 'a;
 
 impl AppClient {
-    pub(super) fn new(dial: Arc<dyn Dial>, endpoints: usize, is_http1: bool) -> Self {
+    pub(super) fn new(
+        dial: Arc<dyn Dial>,
+        endpoints: usize,
+        is_http1: bool,
+        credentials: Option<Credentials>,
+    ) -> Self {
         // The addresses only end up in the `Host` header and in messages.
         let builder = Store::builder((1..=endpoints.max(1)).map(|place| format!("member:{place}")));
         let builder = if is_http1 { builder.http1_only() } else { builder };
+        let builder = match credentials.clone() {
+            Some(credentials) => builder.credentials(credentials),
+            None => builder,
+        };
         let store = builder.connect_lazily().expect("the settings are valid");
-        Self { store: dialing(&store, Arc::clone(&dial)), dial }
+        Self { store: dialing(&store, Arc::clone(&dial)), dial, credentials }
+    }
+
+    /// Opens a connection without the store's retries.
+    pub(super) async fn connect(&self, member: usize) -> Option<Client> {
+        let client = Client::over(self.dial.dial(member).await.ok()?, "member").await.ok()?;
+        Some(client.with_credentials(self.credentials.clone()))
     }
 }
 
@@ -31,7 +48,12 @@ pub(crate) fn real_clients(reach: &Arc<dyn Reach>) -> impl Fn(usize) -> AppClien
     move |number| {
         let is_balanced = number % 2 == 1;
         let dial = ReachDial { reach: Arc::clone(reach), first: number.into(), is_balanced };
-        AppClient::new(Arc::new(dial), if is_balanced { 1 } else { reach.members().len() }, number % 4 == 3)
+        AppClient::new(
+            Arc::new(dial),
+            if is_balanced { 1 } else { reach.members().len() },
+            number % 4 == 3,
+            reach.request_credentials(),
+        )
     }
 }
 

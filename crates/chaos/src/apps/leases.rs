@@ -9,7 +9,6 @@ use tokio::time::{Instant, timeout};
 
 use super::Guarantee::Leases;
 use super::{App, TTL};
-use crate::client::Client;
 use crate::store::{Session, Store};
 
 /// Registers a key, as a service does. The `witness` may still reach the cluster when the service does not.
@@ -53,7 +52,7 @@ pub(super) async fn abandon(mut app: App) {
         let (key, sent_at) = (format!("{prefix}{member}"), Instant::now());
         let put = async {
             let request = Request::put(format!("/v1/kv/{key}?ttl={}s", SHORT_TTL.as_secs()));
-            let mut client = Client::over(app.client.dial.dial(member).await.ok()?, "member").await.ok()?;
+            let mut client = app.client.connect(member).await?;
             client.request(request.body(Full::<Bytes>::default()).ok()?).await.ok()
         };
         let mut is_there = matches!(timeout(SHORT_TTL, put).await, Ok(Some(_)));

@@ -13,7 +13,6 @@ use tokio::time::{sleep, timeout};
 use super::Guarantee::Locks;
 use super::oracle::locked;
 use super::{App, TTL};
-use crate::client::Client;
 use crate::store::{Entry, ErrorKind, LockGuard, Session, Txn, exists, get, put};
 
 /// A client that was told that it has the lock.
@@ -92,7 +91,7 @@ pub(super) async fn contend_as_etcd(mut app: App, holders: Arc<Holders>) {
 }
 
 async fn call_lock(app: &App, session: &Session, member: usize, patience: Duration) -> Option<Vec<u8>> {
-    let mut client = Client::over(app.client.dial.dial(member).await.ok()?, "member").await.ok()?;
+    let mut client = app.client.connect(member).await?;
     let body =
         json!({"name": BASE64_STANDARD.encode(app.key("lock")), "lease": session.lease().0.to_string()});
     let request = Request::post("/v3/lock/lock").header("grpc-timeout", format!("{}m", patience.as_millis()));

@@ -115,7 +115,9 @@ impl Load {
         let put = Call::Put { value: Bytes::from_static(b"1"), condition: Condition::Always };
         let mut backoff = Backoff::ENDPOINTS;
         while let Err(error) = client.perform(&shared.speller.first(), &put).await {
-            if Moment::now() >= deadline {
+            let is_denied =
+                matches!(&error, ClientError::Problem(problem) if matches!(problem.status, 401 | 403));
+            if is_denied || Moment::now() >= deadline {
                 return Err(ChaosError::Unreachable(error));
             }
             sleep(backoff.pause()).await;

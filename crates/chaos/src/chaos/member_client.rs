@@ -86,7 +86,7 @@ impl MemberClient {
             .connect(&member)
             .await
             .map_err(|source| ClientError::Connect { endpoint: member.clone(), source })?;
-        Client::over(stream, &member).await
+        Ok(Client::over(stream, &member).await?.with_credentials(self.reach.request_credentials()))
     }
 }
 

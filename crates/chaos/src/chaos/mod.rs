@@ -30,7 +30,7 @@ mod load;
 mod member_client;
 mod names;
 mod pulse;
-mod reach;
+pub(crate) mod reach;
 mod registers;
 pub(crate) mod relays;
 pub(crate) mod report;

@@ -4,11 +4,14 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+use crate::client::Credentials;
 
 /// Longest time for a TCP handshake. The kernels answer it well below a millisecond within a cluster, however busy the
 /// processes are. An address whose pod is gone answers nothing at all, and DNS returns it for some seconds more; a
@@ -35,6 +38,37 @@ pub trait Reach: Send + Sync + 'static {
     /// Connects to one of them. Whoever asks drops the future when its time is up, so that nothing may be left behind
     /// then.
     fn connect<'a>(&'a self, member: &'a str) -> Connecting<'a>;
+
+    /// Returns what requests authenticate with. Not part of the API.
+    #[doc(hidden)]
+    fn request_credentials(&self) -> Option<Credentials> {
+        None
+    }
+}
+
+/// Returns the same members, for clients that authenticate.
+#[must_use]
+pub fn authenticated(reach: Arc<dyn Reach>, credentials: Option<Credentials>) -> Arc<dyn Reach> {
+    Arc::new(AuthenticatedReach { reach, credentials })
+}
+
+struct AuthenticatedReach {
+    reach: Arc<dyn Reach>,
+    credentials: Option<Credentials>,
+}
+
+impl Reach for AuthenticatedReach {
+    fn members(&self) -> Vec<String> {
+        self.reach.members()
+    }
+
+    fn connect<'a>(&'a self, member: &'a str) -> Connecting<'a> {
+        self.reach.connect(member)
+    }
+
+    fn request_credentials(&self) -> Option<Credentials> {
+        self.credentials.clone()
+    }
 }
 
 /// Connects over TCP, for one request and its answer after another.

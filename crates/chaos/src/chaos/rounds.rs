@@ -6,10 +6,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::faults::{Fault, FaultPlan};
 use super::health::misunderstanding;
+use super::reach::authenticated;
 use super::report::{JudgedRound, Verdict};
 use super::target::{FaultError, FaultTarget};
 use super::{FinalReport, Load, LoadSettings};
 use crate::apps::{Apps, GuaranteeReport, real_clients};
+use crate::client::Credentials;
 
 /// Load before the fault, and after full health is back.
 const LEAD_IN: Duration = Duration::from_millis(500);
@@ -85,6 +87,7 @@ pub struct Rounds<'a> {
     pub hold: Duration,
     /// Longest wait for full health.
     pub settle: Duration,
+    pub credentials: Option<Credentials>,
 }
 
 impl Rounds<'_> {
@@ -107,9 +110,11 @@ impl Rounds<'_> {
                 why = misunderstanding(reach) => return Err(why.into()),
             }
             let (prefix, seed) = (format!("chaos/{}/apps/", settings.run), settings.seed);
-            let load = load.insert(Load::start(target.reach(), target.service(), settings).await?);
+            let reach = authenticated(target.reach(), self.credentials.clone());
+            let service = target.service().map(|service| authenticated(service, self.credentials.clone()));
+            let load = load.insert(Load::start(reach.clone(), service, settings).await?);
             // They run through all rounds, because what one fault leaves behind may only show in the next.
-            let apps = apps.insert(Apps::start(&real_clients(&target.reach()), &prefix, seed, APP_PACE));
+            let apps = apps.insert(Apps::start(&real_clients(&reach), &prefix, seed, APP_PACE));
             self.run(target, (load, apps), &mut rows, observe).await?;
             apps.finish().await;
             Ok::<_, FaultError>(())

@@ -113,7 +113,7 @@ impl World {
     pub(super) fn client(self: &Arc<Self>, number: usize, is_balanced: bool, is_http1: bool) -> AppClient {
         let state = Mutex::new((Random::new(self.seed, 100 + number as u64), number));
         let dial = Arc::new(WorldDial { world: Arc::clone(self), client: number, is_balanced, state });
-        let client = AppClient::new(dial, if is_balanced { 1 } else { 3 }, is_http1);
+        let client = AppClient::new(dial, if is_balanced { 1 } else { 3 }, is_http1, None);
         let bug = if let Some(Bug::Client(bug)) = self.bug { Some(bug) } else { None };
         AppClient { store: with_bug(&client.store, bug), ..client }
     }
