@@ -16,7 +16,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The flags of `repair-rollout`.
 #[derive(Clone, Debug, Args)]
 #[command(
-    after_help = "The chart runs this after each upgrade. It deletes a pod only while no member is serving."
+    after_help = "The chart runs this after each upgrade. It deletes a pod only while no member is serving, or to give one member the new service account when all have lost their role."
 )]
 pub(super) struct RepairRolloutFlags {
     /// The StatefulSet of the release

@@ -86,6 +86,9 @@ findings! {
         "It takes another member's copy if it can. If this lasts, its log names the key and the way out.";
     RepairBlocked "repair_blocked" Warning "runbooks/repair-blocked.md" "{} is damaged and cannot repair itself." "";
     PodStuck "pod_stuck" Warning "runbooks/member-down.md" "The pod of {} is stuck." "";
+    KubernetesDenied "kubernetes_denied" Warning "changing-values.md#a-new-service-account" "The Kubernetes API denies access to {}." "";
+    QuotaTooSmall "quota_too_small" Warning "changing-values.md#less-memory-or-a-lower-quota" "The data exceeds a quota of {}."
+        "New data would be rejected if it became the leader. Give it more memory or a higher quota, or delete keys.";
     NearQuota "near_quota" Warning "runbooks/near-quota.md" "The store is near its quota."
         "At the quota, new data is rejected. Free what takes the room, or raise --quota-bytes on all members.";
     NearMemoryQuota "near_memory_quota" Warning "runbooks/near-quota.md" "The store is near its memory quota."

@@ -190,6 +190,8 @@ pub enum News {
     },
     /// This leader moves the leadership to the preferred zone.
     ZoneTransfer,
+    /// Whether pods still have an earlier template. The controller says so after each look.
+    RollingOut(bool),
     /// The process was told to stop.
     Stopping,
 }

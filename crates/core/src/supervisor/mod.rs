@@ -69,7 +69,7 @@ use self::verification::Verification;
 pub use self::witnessed::WitnessedTime;
 pub use self::workload::{
     Course, ExitWait, GracePeriod, MemberProcess, PodFacts, PodFate, ReleaseStep, ReleaseView, RepairStep,
-    RolloutRepair, Steering, ZoneSpread, choose_successor, surplus_pods,
+    Restarts, RolloutRepair, Staging, Steering, ZoneSpread, choose_successor, surplus_pods,
 };
 pub(crate) use self::workload::{MemberRoll, Rollout, next_scaling_step};
 use crate::bulletin::{BoardInput, BulletinBoard, Notes};
@@ -150,6 +150,7 @@ struct SupervisorParts {
     /// When a failed disk ends the process, if the others can spare it until then.
     leave_at: Option<Instant>,
     is_raising_level: bool,
+    is_rolling_out: bool,
 }
 
 #[derive(PartialEq)]
@@ -188,6 +189,7 @@ impl Supervisor {
             state: MemberState::default(),
             leave_at: None,
             is_raising_level: false,
+            is_rolling_out: false,
         };
         Self { timers: Timers::new(now), planted: raft.rules.into(), origin: (now, unix_ms), parts }
     }
@@ -283,6 +285,7 @@ impl SupervisorParts {
             News::LevelRaised => self.is_raising_level = false,
             News::Stored(is_stored) => self.records.end_store(step, is_stored),
             News::Blocked { member, why } => self.peers.note_blocked(step, member, &why),
+            News::RollingOut(is_so) => self.is_rolling_out = is_so,
             News::ZoneTransfer => self.monitor.note_zone_transfer(step.now),
             News::Stopping => {
                 self.inquiry.is_stopping = true;

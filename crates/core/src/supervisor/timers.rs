@@ -82,7 +82,11 @@ pub(super) const POD_START_PATIENCE: Duration = millis(30_000);
 pub(super) const ENDPOINT_PATIENCE: Duration = millis(15_000);
 /// A removal takes no more precautions once so little of a surplus pod's grace period is left.
 pub(super) const GRACE_RESERVE: Duration = millis(60_000);
-/// A stopping pod believes that its role is gone once the API server has denied access for so long.
+/// A container that has exited must run for at least so long before a rollout relies on it.
+pub(super) const RESTART_PROBATION_MIN: Duration = millis(30_000);
+/// After so long a run, the kubelet resets its back-off too.
+pub(super) const RESTART_FORGOTTEN_AFTER: Duration = millis(600_000);
+/// An API server that has just started denies everything until it has loaded the roles, which takes less.
 pub(super) const REFUSAL_PATIENCE: Duration = millis(15_000);
 /// How long no member must have served before the upgrade's Job replaces a pod. An election takes far less.
 pub(super) const LEADERLESS_FOR: Duration = millis(15_000);

@@ -2,13 +2,16 @@
 
 use super::timers::{LEVEL_INTERVAL, Timer};
 use super::{Errand, ReplicaFacts, Step, SupervisorParts};
-use crate::bulletin::permitted_level;
+use crate::bulletin::{Finalization, permitted_level};
 use crate::types::{FeatureLevel, NodeId};
 
 impl SupervisorParts {
     pub(super) fn raise_level(&mut self, step: &mut Step<'_>) {
         let (replica, cluster) = (step.replica, step.replica.configuration.feature_level);
-        let own = permitted_level(cluster, self.level, self.state.facts.finalization);
+        // All members may have the new program while the rest of the upgrade is still on trial.
+        let finalization =
+            if self.is_rolling_out { Finalization::Unscheduled } else { self.state.facts.finalization };
+        let own = permitted_level(cluster, self.level, finalization);
         if step.timers.is_pending(Timer::Level, step.now) || !replica.leads() || cluster >= own {
             return;
         }

@@ -44,7 +44,12 @@ impl HealthOps<'_> {
         reasons.extend(self.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code))));
         reasons.extend(self.0.mentioned().map(|text| (text, None)));
         Survey {
-            noticed: reasons.iter().filter_map(condition_of).chain(self.process_conditions()).collect(),
+            noticed: reasons
+                .iter()
+                .filter_map(condition_of)
+                .chain(self.process_conditions())
+                .chain(self.own_quota_condition())
+                .collect(),
             of_state: self.state_conditions(),
             machine: *self.0.oversight.machine.get_or_init(machine),
             archive: self.0.maintenance.archive.latest().map(|state| state.news()),
@@ -75,8 +80,19 @@ impl HealthOps<'_> {
         flags
             .map(|code| Condition::new(code, ""))
             .chain(expiring)
-            .chain(notices.stuck_pods.iter().cloned())
+            .chain(notices.of_release.iter().cloned())
             .collect()
+    }
+
+    fn own_quota_condition(self) -> Option<Condition> {
+        let own = self.0.oversight.notices().own_quotas?;
+        let usages = quotas(&*self.0.handle().ok()?.store()?);
+        // If the cluster's quota is no higher, it has a finding of its own.
+        let (usage, own) =
+            usages.into_iter().zip(own).find(|(usage, own)| *own < usage.bytes.min(usage.quota_bytes))?;
+        let detail =
+            format!("its {} is {} KiB, and {} KiB is used", usage.name, own >> 10, usage.bytes >> 10);
+        Some(Condition::new(FindingCode::QuotaTooSmall, &detail))
     }
 
     /// Returns what every member can read from the replicated state.

@@ -40,7 +40,9 @@ pub(super) struct ProcessNotices {
     pub(super) threads: Vec<ThreadMonitor>,
     pub(super) certificates: Vec<Arc<Port>>,
     pub(super) flags: BTreeSet<FindingCode>,
-    pub(super) stuck_pods: Vec<Condition>,
+    pub(super) of_release: Vec<Condition>,
+    /// The quota and the memory quota that this member would set as the leader.
+    pub(super) own_quotas: Option<[u64; 2]>,
     pub(super) waiting: Option<String>,
     pub(super) advice: Option<String>,
     /// Why this node must not serve, whether it finds a leader or not.
@@ -101,9 +103,14 @@ impl Oversight {
         if is_so { flags.insert(code) } else { flags.remove(&code) }
     }
 
-    /// Replaces the conditions of the pods that need a person.
-    pub fn set_stuck_pods(&self, conditions: Vec<Condition>) {
-        self.notices_mut().stuck_pods = conditions;
+    /// Replaces what the Kubernetes controller has found to need a person.
+    pub fn set_release_conditions(&self, conditions: Vec<Condition>) {
+        self.notices_mut().of_release = conditions;
+    }
+
+    /// Warns from now on while the data exceeds one of this member's own quotas.
+    pub fn watch_quotas(&self, total_bytes: u64, memory_bytes: u64) {
+        self.notices_mut().own_quotas = Some([total_bytes, memory_bytes]);
     }
 
     /// Warns from now on before the certificate of `port` expires.

@@ -13,7 +13,8 @@ use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::KubeError;
-use super::workload::{view, wishes};
+use super::pod::view;
+use super::workload::wishes;
 use crate::membership::{Pod, Workload};
 
 /// Which `StatefulSet`s the chart makes.

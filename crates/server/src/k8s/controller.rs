@@ -20,6 +20,7 @@ use super::events::{Announcement, Announcer};
 use super::leader_zone::{LEADER_ZONE, ZonePreference};
 use super::placement::{OtherZones, READS_NODES};
 use super::role_label::FOLLOWER;
+use super::stuck_jobs::StuckJobs;
 use super::{Kube, KubeError, WATCH_SECONDS};
 use crate::driver::internal::replica_facts;
 use crate::driver::{self, Change, ReplicaStatus};
@@ -52,6 +53,7 @@ pub struct Controller {
     labelled: Option<(Instant, LogIndex)>,
     zone: ZonePreference,
     other_zones: OtherZones,
+    stuck_jobs: StuckJobs,
 }
 
 impl Controller {
@@ -69,6 +71,7 @@ impl Controller {
             labelled: None,
             zone: ZonePreference::default(),
             other_zones: OtherZones::default(),
+            stuck_jobs: StuckJobs::default(),
         }
     }
 
@@ -91,8 +94,9 @@ impl Controller {
             if !status.as_ref().is_some_and(|status| replica_facts(status).leads()) {
                 self.step_back();
             }
+            let state = oversight(&self.service).state();
             let pause = match status
-                .filter(|status| self.steering.should_look(driver::now(), &replica_facts(status)))
+                .filter(|status| self.steering.should_look(driver::now(), &replica_facts(status), &state))
             {
                 Some(status) => self.try_to_look(&status).await,
                 None => self.warn(&Course::IDLE),
@@ -104,6 +108,7 @@ impl Controller {
     /// Takes back all that only a leader says.
     fn step_back(&mut self) {
         self.labelled = None;
+        self.stuck_jobs = StuckJobs::default();
         self.zone.interrupt();
         self.set_crowded(false);
         oversight(&self.service).flag(FindingCode::MajorityInOneZone, false);
@@ -121,7 +126,19 @@ impl Controller {
             Ok(_) if was_away => tracing::info!("the Kubernetes API answers again"),
             Ok(_) | Err(_) => {}
         }
-        looked.unwrap_or(Course::RETRY)
+        if !looked.as_ref().is_err_and(KubeError::is_denial) {
+            return looked.unwrap_or(Course::RETRY);
+        }
+        self.go_on();
+        let course = self.steering.decide_denied(
+            driver::now(),
+            &replica_facts(status),
+            &oversight(&self.service).state(),
+        );
+        if let ReleaseStep::HandOver(to) = course.step {
+            self.hand_over("hand over to a member that has its role", to).await;
+        }
+        self.warn(&course)
     }
 
     /// One look, and at most one step. Returns the time until the next one.
@@ -140,6 +157,7 @@ impl Controller {
         let course = self.steering.decide(driver::now(), &view, &replica, &oversight(&self.service).state());
         let pause = self.warn(&course);
         if !replica.leads() {
+            self.take(course.step, &replica, &view).await?;
             return Ok(pause);
         }
         if view.workload.replicas > view.members_max {
@@ -152,6 +170,7 @@ impl Controller {
         let is_settled = course.step == ReleaseStep::Settled;
         self.take(course.step, &replica, &view).await?;
         self.look_at_nodes(&replica, &view);
+        self.look_at_backups(&set).await;
         // Scaling and rollouts move the leadership by their own rules.
         if is_settled {
             self.look_at_zones(&set, &replica, &view).await;
@@ -173,12 +192,12 @@ impl Controller {
                 self.mention("waiting for the remaining pods to respond and be ready before the scale-down");
             }
             ReleaseStep::ScaleDownWaits(why) => self.wait("ScaleDownWaits", why),
-            ReleaseStep::RolloutWaits(why) => self.wait(ROLLOUT_WAITS, why),
+            ReleaseStep::RolloutWaits(why) | ReleaseStep::RolloutHeld(why) => self.wait(ROLLOUT_WAITS, why),
             ReleaseStep::Verify { ticket } => {
                 oversight(&self.service).tell(News::VerificationWanted { member: replica.id, ticket });
                 self.mention("verifying this member's data before the scale-down");
             }
-            ReleaseStep::HandOver(to) => self.hand_over("hand over before this pod stops", to).await,
+            ReleaseStep::HandOver(to) => self.hand_over("hand over to a pod that stays ready", to).await,
             ReleaseStep::Remove { change, expected } => self.remove(change, expected, replica, view).await,
             ReleaseStep::Replace { pod, uid, overrides_budget } => {
                 self.replace(&pod, &uid, overrides_budget).await?;
@@ -223,7 +242,9 @@ impl Controller {
     fn warn(&mut self, course: &Course) -> Duration {
         let stuck =
             course.stuck.iter().map(|(pod, advice)| Condition::new(FindingCode::PodStuck, advice).about(pod));
-        oversight(&self.service).set_stuck_pods(stuck.collect());
+        let denied = course.denied.iter().map(|advice| Condition::new(FindingCode::KubernetesDenied, advice));
+        oversight(&self.service).set_release_conditions(stuck.chain(denied).collect());
+        oversight(&self.service).tell(News::RollingOut(course.is_rolling_out));
         self.service.advise(course.too_few_replicas.clone());
         let stuck = course.stuck.values().map(|advice| ("PodStuck", advice.clone()));
         let warnings: BTreeSet<_> =
@@ -234,6 +255,19 @@ impl Controller {
         }
         self.warned = warnings;
         course.pause
+    }
+
+    async fn look_at_backups(&mut self, set: &StatefulSet) {
+        let cleared = self.stuck_jobs.clear(Instant::now(), &self.kube, set).await;
+        for job in cleared
+            .inspect_err(|error| tracing::debug!(%error, "cannot check the backups' Jobs"))
+            .unwrap_or_default()
+        {
+            let note = format!(
+                "deleted Job {job}, which did not start with its outdated values and would block later backups"
+            );
+            self.announce("BackupJobDeleted", note, true);
+        }
     }
 
     /// A majority on one Kubernetes node is lost with it: a metric as long as it is so, an Event when it begins.

@@ -24,7 +24,7 @@ pub(crate) fn objects(data: &[u8]) {
         }
         1 => {
             if let Ok(pod) = serde_json::from_slice::<Pod>(input.rest()) {
-                let view = workload::view(&pod);
+                let view = super::pod::view(&pod);
                 assert!(!(view.is_ready && view.is_terminating));
             }
         }

@@ -16,6 +16,7 @@ mod latch;
 mod leader_zone;
 mod peer_secret;
 mod placement;
+mod pod;
 mod proxy;
 #[allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate, reason = "internal")]
 pub(crate) mod quorum_recovery;
@@ -26,6 +27,8 @@ pub(crate) mod repair;
 mod role_label;
 mod rollout;
 mod settings;
+mod stuck_jobs;
+mod uninstalled;
 mod workload;
 
 pub use addresses::PodAddresses;

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::admin::insist;
+use super::pod::facts;
 use super::release::Release;
-use super::workload::facts;
 use super::{Admin, Deletion, FIELD_MANAGER, KubeError, answer};
 use crate::types::ClusterId;
 

@@ -58,9 +58,12 @@ fn progress(set: &StatefulSet) -> RolloutProgress {
         );
     }
     let wanted = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
+    let updated = status.updated_replicas.unwrap_or(0);
+    // As for `kubectl rollout status`, a rollout is complete once it has reached its partition.
+    let is_complete = updated.saturating_add_unsigned(super::workload::staging(set).partition) >= wanted;
     let counts = [
         ("exist", status.replicas),
-        ("are up to date", status.updated_replicas.unwrap_or(0)),
+        ("are up to date", if is_complete { wanted } else { updated }),
         ("are ready", status.ready_replicas.unwrap_or(0)),
     ];
     match counts.into_iter().find(|(_, count)| *count != wanted) {

@@ -390,13 +390,33 @@ async fn an_event_names_the_pods_uid_and_is_published_once() {
 }
 
 #[tokio::test]
+async fn an_event_goes_to_the_api_group_that_the_role_covers() {
+    let server = ApiServer::start().await;
+    server.fail("POST", "events", Fault::Status(403), 1);
+    assert!(Publisher::new(&kube(&server)).publish(&announcement("Something", "one")).await);
+    let event = &server.list("events")[0];
+    assert_eq!(
+        [&event["apiVersion"], &event["message"], &event["involvedObject"]["name"]],
+        ["v1", "one", "kv-0"]
+    );
+}
+
+#[tokio::test]
+async fn a_denial_tells_a_stopping_pod_nothing() {
+    let server = ApiServer::start().await;
+    server.fail("GET", "statefulsets", Fault::Status(403), 1);
+    assert_eq!(kube(&server).fate().await, kuberaft_core::internal::PodFate::Unanswered);
+}
+
+#[tokio::test]
 async fn an_event_is_tried_again_unless_it_is_refused() {
     let server = ApiServer::start().await;
     let mut publisher = Publisher::new(&kube(&server));
     for (fault, is_over) in
         [(Fault::Status(500), false), (Fault::Status(429), false), (Fault::Status(403), true)]
     {
-        server.fail("POST", "events", fault.clone(), 1);
+        // A denial is final once both API groups have given it.
+        server.fail("POST", "events", fault.clone(), if is_over { 2 } else { 1 });
         assert_eq!(publisher.publish(&announcement("Something", "one")).await, is_over, "{fault:?}");
     }
     let (announcer, publishing) = Announcer::new(&kube(&server));

@@ -8,18 +8,18 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as KubePod};
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
-use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, ResourceExt};
-use kuberaft_core::internal::{GracePeriod, MemberProcess, PodFacts, PodFate, ReleaseView};
+use kuberaft_core::internal::{PodFacts, PodFate, ReleaseView, Staging};
 
-use super::release::CONTAINER;
+use super::pod::{facts, view};
+use super::uninstalled::is_uninstalled;
 use super::{Kube, KubeError, answer};
 use crate::driver::Configuration;
 use crate::membership::{Pod, Workload};
 
-/// Where the controller writes the revision of the template that a pod was made from.
-const REVISION: &str = "controller-revision-hash";
+/// The StatefulSet's own field is valid only with `RollingUpdate`.
+const PARTITION: &str = "kuberaft.io/partition";
 
 impl Kube {
     /// The StatefulSet as it is now; `None` if there is none.
@@ -63,10 +63,16 @@ impl Kube {
 
     /// Reads why this pod stops.
     pub(crate) async fn fate(&self) -> PodFate {
-        self.read_fate().await.unwrap_or_else(|error| {
-            tracing::debug!(%error, "the StatefulSet cannot be read");
-            if error.is_denial() { PodFate::Denied } else { PodFate::Unanswered }
-        })
+        let error = match self.read_fate().await {
+            Ok(fate) => return fate,
+            Err(error) => error,
+        };
+        tracing::debug!(%error, "the StatefulSet cannot be read");
+        if error.is_denial() && is_uninstalled(&self.settings).await {
+            PodFate::Stays
+        } else {
+            PodFate::Unanswered
+        }
     }
 
     async fn read_fate(&self) -> Result<PodFate, KubeError> {
@@ -89,12 +95,7 @@ impl Kube {
         set: &StatefulSet,
         configuration: &Configuration,
     ) -> Result<ReleaseView, KubeError> {
-        let mut view = ReleaseView {
-            namespace: self.settings.namespace.clone(),
-            workload: wishes(set),
-            members_max: self.settings.members_max,
-            pods: Vec::new(),
-        };
+        let mut view = view_without_pods(set, &self.settings.namespace, self.settings.members_max);
         let existing =
             set.status.as_ref().and_then(|status| u32::try_from(status.replicas).ok()).unwrap_or(0);
         let names = view.pods_to_read(existing, configuration);
@@ -184,80 +185,26 @@ pub(super) fn wishes(set: &StatefulSet) -> Workload {
     }
 }
 
-/// A pod, as far as membership depends on it.
-pub(super) fn view(pod: &KubePod) -> Pod {
-    let status = pod.status.as_ref();
-    let conditions = status.and_then(|status| status.conditions.as_ref());
-    let is_ready = conditions
-        .is_some_and(|conditions| conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True"));
-    let is_terminating = pod.metadata.deletion_timestamp.is_some();
-    Pod {
-        name: pod.name_any(),
-        uid: pod.uid().unwrap_or_default(),
-        revision: pod.labels().get(REVISION).cloned().unwrap_or_default(),
-        is_ready: is_ready && !is_terminating,
-        is_terminating,
-        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
+pub(super) fn staging(set: &StatefulSet) -> Staging {
+    let min_ready_s = set.spec.as_ref().and_then(|spec| u64::try_from(spec.min_ready_seconds?).ok());
+    Staging {
+        min_ready: Duration::from_secs(min_ready_s.unwrap_or(0)),
+        // Whoever has misspelt it wanted to hold some pods back. The status then shows that all are.
+        partition: set.annotations().get(PARTITION).map_or(0, |text| text.parse().unwrap_or(u32::MAX)),
     }
 }
 
-/// The same, with what tells why it does not serve. Its claims are not read.
-pub(super) fn facts(pod: &KubePod) -> PodFacts {
-    let status = pod.status.clone().unwrap_or_default();
-    let conditions = status.conditions.unwrap_or_default();
-    let condition = |name: &str| conditions.iter().find(|condition| condition.type_ == name);
-    let container =
-        status.container_statuses.into_iter().flatten().find(|container| container.name == CONTAINER);
-    let process = match &container {
-        Some(container) if container.ready => MemberProcess::Serving,
-        Some(container) if container.started == Some(true) => MemberProcess::Started,
-        _ => MemberProcess::Down,
-    };
-    // A readiness gate also keeps a pod with ready containers unready, but then the kubelet gives that as the reason.
-    let is_node_lost = condition("ContainersReady").is_some_and(|containers| containers.status == "True")
-        && condition("Ready").is_some_and(|ready| {
-            ready.status != "True" && ready.reason.as_deref() != Some("ReadinessGatesNotReady")
-        });
-    let waiting = container.and_then(|container| container.state?.waiting?.reason);
-    let unscheduled = condition("PodScheduled").and_then(|scheduled| scheduled.message.clone());
-    PodFacts {
-        pod: view(pod),
-        process,
-        is_node_lost,
-        loses_volume: false,
-        grace: grace_period(&pod.metadata),
-        cause: unscheduled.or(waiting).unwrap_or_default(),
-    }
-}
-
-/// The deletion timestamp is the end of the grace period.
-fn grace_period(metadata: &ObjectMeta) -> Option<GracePeriod> {
-    let seconds = |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-    let left = metadata.deletion_timestamp.as_ref()?.0.as_second() - Timestamp::now().as_second();
-    Some(GracePeriod {
-        length: seconds(metadata.deletion_grace_period_seconds.unwrap_or(0)),
-        left: seconds(left),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_member_on_a_node_that_the_control_plane_has_lost_counts_as_serving() {
-        let read = |reason: Option<&str>| {
-            let container = json!({
-                "name": "kuberaft", "ready": true, "started": true, "restartCount": 0, "image": "", "imageID": ""
-            });
-            let conditions = json!([{"type": "Ready", "status": "False", "reason": reason}, {"type": "ContainersReady", "status": "True"}]);
-            let status = json!({"conditions": conditions, "containerStatuses": [container]});
-            let facts = facts(&serde_json::from_value(json!({"metadata": {}, "status": status})).unwrap());
-            (facts.process, facts.is_node_lost)
-        };
-        assert_eq!(read(None), (MemberProcess::Serving, true));
-        assert_eq!(read(Some("ReadinessGatesNotReady")), (MemberProcess::Serving, false));
+pub(super) fn view_without_pods(set: &StatefulSet, namespace: &str, members_max: u32) -> ReleaseView {
+    let volumes = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref()?.volumes.as_ref());
+    ReleaseView {
+        namespace: namespace.to_owned(),
+        workload: wishes(set),
+        members_max,
+        pods: Vec::new(),
+        staging: staging(set),
+        is_ephemeral: volumes
+            .into_iter()
+            .flatten()
+            .any(|volume| volume.name == "data" && volume.empty_dir.is_some()),
     }
 }

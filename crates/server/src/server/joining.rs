@@ -357,7 +357,10 @@ impl Joining {
     ) -> io::Result<(Handle, RunningReplica)> {
         let config = &self.listening.config;
         let quota_bytes = config.retention.quota_bytes.unwrap_or_else(memory::quota_bytes);
-        recovered.apply.set_two_quotas(super::disks::quotas(config));
+        let quotas = super::disks::quotas(config);
+        crate::service::internal::oversight(&self.listening.service)
+            .watch_quotas(quotas.total_bytes, quotas.memory_bytes);
+        recovered.apply.set_two_quotas(quotas);
         let (apply, log) = (&mut recovered.apply, &mut recovered.log);
         log.retain(config.log_retention_bytes);
         set_trailing_bytes(log, config.trailing_bytes);

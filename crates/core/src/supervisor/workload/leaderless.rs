@@ -2,10 +2,12 @@
 //!
 //! While no member serves, there is no quorum to lose. Even so, a template that is broken, too, reaches a single pod, and outdated
 //! pods that run go one at a time.
+//!
+//! A leader that has lost its role to a new service account is no better than none. It hands over once one pod has that account.
 
 use std::time::Duration;
 
-use super::view::{MemberProcess, PodFacts, ReleaseView};
+use super::view::{MemberProcess, MemberRoll, PodFacts, ReleaseView};
 use crate::supervisor::timers::{LEADERLESS_FOR, LED_FOR};
 
 /// The outcome of one look at the pods.
@@ -39,19 +41,34 @@ impl RolloutRepair {
         // A surplus pod goes by itself, and may be waiting for the very pod that has to be replaced.
         let wanted: Vec<&PodFacts> =
             view.pods.iter().filter(|facts| view.workload.wants(&facts.pod.name)).collect();
-        let (outdated, updated): (Vec<&PodFacts>, Vec<_>) =
+        let (mut outdated, updated): (Vec<&PodFacts>, Vec<_>) =
             wanted.iter().partition(|facts| view.is_outdated(facts));
+        let all_outdated = outdated.len();
+        outdated.retain(|facts| !view.is_held(facts));
         let Some(PodFacts { pod: next, .. }) =
             outdated.iter().min_by_key(|facts| (!facts.pod.is_terminating, facts.process))
         else {
-            return RepairStep::Done("no pod is outdated");
+            return RepairStep::Done(if all_outdated == 0 {
+                "no pod is outdated"
+            } else {
+                "the partition holds the outdated pods"
+            });
         };
+        if is_serving && view.pods.iter().all(|facts| facts.lacks_role && view.is_outdated(facts)) {
+            // Nobody else evicts a pod now, so the pods' readiness is as good as the disruption budget.
+            let is_whole = wanted.len() == view.wanted().len()
+                && wanted.iter().all(|facts| facts.pod.is_ready && !facts.loses_volume);
+            return if is_whole && lasted >= LEADERLESS_FOR {
+                RepairStep::Replace { pod: next.name.clone(), uid: next.uid.clone() }
+            } else {
+                RepairStep::Wait("the members have lost their role; checking that all are ready".to_owned())
+            };
+        }
         if is_serving && lasted >= LED_FOR {
             return RepairStep::Done("the cluster has a leader, which replaces the outdated pods");
         }
         // Once the template is known to start, a pod that is down need not wait for others, which may be stuck for reasons of their own.
-        let is_proven =
-            view.pods.iter().any(|facts| !view.is_outdated(facts) && facts.process > MemberProcess::Down);
+        let is_proven = view.updated().any(stays_up);
         let idle = outdated
             .iter()
             .find(|facts| is_proven && facts.process == MemberProcess::Down && !facts.pod.is_terminating);
@@ -63,13 +80,39 @@ impl RolloutRepair {
             return RepairStep::Replace { pod: pod.name.clone(), uid: pod.uid.clone() };
         } else if next.is_terminating || wanted.len() < view.wanted().len() {
             "a pod is being replaced".to_owned()
-        } else if let Some(facts) = updated.iter().find(|facts| facts.process == MemberProcess::Down) {
+        } else if let Some(facts) = updated.iter().find(|facts| !stays_up(facts)) {
             format!("{} has the latest pod template, but has not started", facts.pod.name)
         } else {
             return RepairStep::Replace { pod: next.name.clone(), uid: next.uid.clone() };
         };
         RepairStep::Wait(why)
     }
+}
+
+fn stays_up(facts: &PodFacts) -> bool {
+    facts.process > MemberProcess::Down && !facts.keeps_restarting()
+}
+
+/// Returns a pod that a member without a leader replaces itself, because a rollback to Helm's first revision brings no Job.
+///
+/// That member runs with the newest template, so the template starts, and the pod is down, so it has no vote to lose.
+pub(super) fn to_revive<'a>(
+    members: &MemberRoll<'_>,
+    view: &'a ReleaseView,
+    is_stuck: impl Fn(&str) -> bool,
+) -> Option<&'a PodFacts> {
+    let own = view.pod(members.name(members.own))?;
+    // If another pod serves, this member is only cut off, perhaps by that very template.
+    let is_outage = view.pods.iter().all(|facts| facts.process != MemberProcess::Serving);
+    if !is_outage || view.is_outdated(own) || !stays_up(own) || view.is_ephemeral {
+        return None;
+    }
+    view.outdated().into_iter().find(|facts| {
+        let is_down = facts.process == MemberProcess::Down && !members.responds(&facts.pod.name);
+        is_down
+            && is_stuck(&facts.pod.name)
+            && !(facts.pod.is_terminating || facts.loses_volume || view.is_held(facts))
+    })
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@
 //! | --- | --- |
 //! | [`scaling`] | when surplus members are removed |
 //! | [`rollout`] | which pod gets the new template next |
+//! | [`staging`] | when a template has proved itself, and which pods keep theirs |
+//! | [`trial`] | whether a pod tries the template before a scale-down |
 //! | [`stuck`] | which pods need a person, and for which command |
 //! | [`placement`] | whether one node or zone holds a majority |
 //! | [`leaderless`] | which pod the upgrade's Job replaces when there is no leader to do it |
@@ -17,10 +19,12 @@ mod leaderless;
 mod placement;
 mod rollout;
 mod scaling;
+mod staging;
 mod stopping;
 mod stuck;
 #[cfg(test)]
 mod tests;
+mod trial;
 mod view;
 
 use std::collections::BTreeMap;
@@ -31,15 +35,17 @@ pub use self::placement::ZoneSpread;
 pub(crate) use self::rollout::Rollout;
 pub(crate) use self::scaling::next_scaling_step;
 pub use self::scaling::surplus_pods;
+pub use self::staging::{Restarts, Staging};
 pub use self::stopping::{ExitWait, PodFate, choose_successor};
 use self::stuck::TroubledPods;
 pub(crate) use self::view::MemberRoll;
 pub use self::view::{GracePeriod, MemberProcess, PodFacts, ReleaseView};
 use super::timers::{
     BUSY_LOOK_INTERVAL, CALM_LOOK_INTERVAL, ENDPOINT_PATIENCE, GRACE_RESERVE, LEADERLESS_LOOK_INTERVAL,
-    POD_STUCK_AFTER, VERIFICATION_LOOK_INTERVAL,
+    POD_STUCK_AFTER, REFUSAL_PATIENCE, VERIFICATION_LOOK_INTERVAL,
 };
 use super::{MemberState, ReplicaFacts, Sacrifice};
+use crate::health::{FindingCode, MemberNews};
 use crate::membership::rollout::RolloutStep;
 use crate::membership::{Reconciliation, stranded};
 use crate::plant::Planted;
@@ -54,6 +60,8 @@ pub enum ReleaseStep {
     Settled,
     ScaleDownWaits(String),
     RolloutWaits(String),
+    /// Only the partition keeps pods outdated.
+    RolloutHeld(String),
     /// Have the supervisor verify this member's data, under its own id and this ticket.
     Verify {
         ticket: u64,
@@ -83,6 +91,10 @@ pub struct Course {
     pub stuck: BTreeMap<String, String>,
     /// Why there is no leader, if the replica count is to blame.
     pub too_few_replicas: Option<String>,
+    /// The way out, if the API server keeps denying this member access.
+    pub denied: Option<String>,
+    /// Some pods may be outdated, so the upgrade must not be finalized. Only a leader that has looked knows better.
+    pub is_rolling_out: bool,
     /// Until the next look, unless the StatefulSet, the leader or the members change before.
     pub pause: Duration,
 }
@@ -93,6 +105,8 @@ impl Course {
         step: ReleaseStep::Settled,
         stuck: BTreeMap::new(),
         too_few_replicas: None,
+        denied: None,
+        is_rolling_out: true,
         pause: LEADERLESS_LOOK_INTERVAL,
     };
     /// Until a failed look is repeated.
@@ -107,6 +121,9 @@ pub struct Steering {
     leaderless_since: Option<Instant>,
     /// Since when the remaining voters have been able to do without the surplus ones.
     removable_since: Option<Instant>,
+    /// Since when this leader's pod has been out of the Services.
+    unready_since: Option<Instant>,
+    denied_since: Option<Instant>,
 }
 
 impl Steering {
@@ -115,14 +132,33 @@ impl Steering {
         Self { planted, ..Self::default() }
     }
 
-    /// Returns whether to read the StatefulSet now: a leader steers, and without one every member explains why.
-    pub fn should_look(&mut self, now: Instant, replica: &ReplicaFacts) -> bool {
+    /// Returns whether to read the StatefulSet now: a leader steers, and without one every member explains why. If one member is
+    /// denied access, all find out whether they could steer in its place.
+    pub fn should_look(&mut self, now: Instant, replica: &ReplicaFacts, state: &MemberState) -> bool {
         self.leaderless_since = replica.leader.is_none().then(|| self.leaderless_since.unwrap_or(now));
         let is_lost = self.leaderless_since.is_some_and(|since| now.since(since) >= LEADERLESS_LOOK_INTERVAL);
         if !(replica.leads() || is_lost) {
-            *self = Self { leaderless_since: self.leaderless_since, ..Self::new(self.planted) };
+            let Self { leaderless_since, denied_since, planted, .. } = *self;
+            *self = Self { leaderless_since, denied_since, ..Self::new(planted) };
         }
-        replica.leads() || is_lost
+        replica.leads() || is_lost || self.denied_since.is_some() || is_any_denied(state)
+    }
+
+    /// Returns what to do after a look that the API server has refused for lack of rights.
+    pub fn decide_denied(&mut self, now: Instant, replica: &ReplicaFacts, state: &MemberState) -> Course {
+        let lasted = now.since(*self.denied_since.get_or_insert(now));
+        let members = MemberRoll::of(replica, state, self.planted);
+        // By then the others have seen this member's finding, have looked, and have told the result.
+        let knows_others = lasted >= REFUSAL_PATIENCE + 2 * LEADERLESS_LOOK_INTERVAL;
+        let successor = members.willing_leaders().next().filter(|_| replica.leads() && knows_others);
+        let advice = "it cannot scale the cluster or replace pods. Restore its ServiceAccount, Role and RoleBinding. If the pod \
+                      template names a new service account, delete one pod instead, and its member takes over";
+        Course {
+            step: successor.map_or(ReleaseStep::Settled, ReleaseStep::HandOver),
+            denied: (lasted >= REFUSAL_PATIENCE || is_any_denied(state)).then(|| advice.to_owned()),
+            pause: Course::RETRY,
+            ..Course::IDLE
+        }
     }
 
     /// Returns what to do. `replica` and `state` must not be older than `view`.
@@ -133,19 +169,50 @@ impl Steering {
         replica: &ReplicaFacts,
         state: &MemberState,
     ) -> Course {
+        self.denied_since = None;
         let members = MemberRoll::of(replica, state, self.planted);
+        if !replica.leads() && replica.leader.is_some() {
+            return Course::IDLE;
+        }
         let stuck = self.troubled.look(now, &members, view, replica.leads());
         if !replica.leads() {
             self.removable_since = None;
+            let revived = leaderless::to_revive(&members, view, |name| stuck.contains_key(name));
             return Course {
+                step: revived.map_or(ReleaseStep::Settled, |facts| replace(facts, view)),
                 stuck,
                 too_few_replicas: self.explain_lack_of_leader(now, view, replica),
                 ..Course::IDLE
             };
         }
         let rollout = Rollout { members: &members, view, advice: &|name| stuck.get(name).cloned() };
-        let removable_since = self.removable_since.take().unwrap_or(now);
-        let step = match next_scaling_step(&members, view) {
+        let step = match self.ready_successor(now, &members, view) {
+            Some(to) => ReleaseStep::HandOver(to),
+            None => self.scale_or_roll(now, &rollout, replica, state),
+        };
+        let is_calm = self.troubled.is_empty() && self.unready_since.is_none();
+        let pause = match step {
+            // Most stores are verified, and most members respond, within milliseconds.
+            ReleaseStep::Verify { .. } | ReleaseStep::Pause => now
+                .since(self.removable_since.unwrap_or(now))
+                .clamp(VERIFICATION_LOOK_INTERVAL, BUSY_LOOK_INTERVAL),
+            ReleaseStep::Settled | ReleaseStep::RolloutHeld(_) if is_calm => CALM_LOOK_INTERVAL,
+            ReleaseStep::Settled | ReleaseStep::RolloutHeld(_) => LEADERLESS_LOOK_INTERVAL,
+            _ => BUSY_LOOK_INTERVAL,
+        };
+        Course { step, stuck, pause, is_rolling_out: !view.outdated().is_empty(), ..Course::IDLE }
+    }
+
+    fn scale_or_roll(
+        &mut self,
+        now: Instant,
+        rollout: &Rollout<'_>,
+        replica: &ReplicaFacts,
+        state: &MemberState,
+    ) -> ReleaseStep {
+        let Rollout { members, view, .. } = *rollout;
+        let since = self.removable_since.take().unwrap_or(now);
+        match next_scaling_step(members, view) {
             Reconciliation::Settled => of_rollout(rollout.next(), view),
             Reconciliation::HandOver(to) => ReleaseStep::HandOver(to),
             Reconciliation::Wait { why } => match rollout.replace_idle() {
@@ -157,25 +224,39 @@ impl Steering {
                 _ => ReleaseStep::ScaleDownWaits(why),
             },
             Reconciliation::Remove(change) => {
-                self.removable_since = Some(removable_since);
-                let removal =
-                    Removal { members: &members, view, leaving: &change.remove, since: removable_since };
+                self.removable_since = Some(since);
+                // The status does not tell yet whether the same upgrade has changed the template.
+                if view.is_fragile() && !view.workload.is_observed && now.since(since) < POD_STUCK_AFTER {
+                    return ReleaseStep::Pause;
+                }
+                if let Some(facts) = trial::candidate(rollout) {
+                    return replace(facts, view);
+                }
+                let removal = Removal { members, view, leaving: &change.remove, since };
                 removal
                     .precaution(now, state)
                     .or_else(|| (!removal.is_backed(now, replica)).then_some(ReleaseStep::Pause))
                     .unwrap_or(ReleaseStep::Remove { change, expected: replica.configuration_index })
             }
-        };
-        let pause = match step {
-            // Most stores are verified, and most members respond, within milliseconds.
-            ReleaseStep::Verify { .. } | ReleaseStep::Pause => {
-                now.since(removable_since).clamp(VERIFICATION_LOOK_INTERVAL, BUSY_LOOK_INTERVAL)
-            }
-            ReleaseStep::Settled if self.troubled.is_empty() => CALM_LOOK_INTERVAL,
-            ReleaseStep::Settled => LEADERLESS_LOOK_INTERVAL,
-            _ => BUSY_LOOK_INTERVAL,
-        };
-        Course { step, stuck, too_few_replicas: None, pause }
+        }
+    }
+
+    /// Returns who should lead instead, if Kubernetes routes no clients to this leader's pod.
+    fn ready_successor(
+        &mut self,
+        now: Instant,
+        members: &MemberRoll<'_>,
+        view: &ReleaseView,
+    ) -> Option<NodeId> {
+        let pod_of = |id| view.pod(members.name(id));
+        let own = pod_of(members.own).filter(|own| !own.pod.is_ready);
+        self.unready_since = own.map(|_| self.unready_since.unwrap_or(now));
+        // A member that has just started may win an election some probes before its pod is ready.
+        if !own?.is_node_lost && now.since(self.unready_since?) < ENDPOINT_PATIENCE {
+            return None;
+        }
+        let serves = |facts: &PodFacts| facts.pod.is_ready && view.workload.wants(&facts.pod.name);
+        members.willing_leaders().find(|id| pod_of(*id).is_some_and(serves))
     }
 
     fn explain_lack_of_leader(
@@ -200,19 +281,37 @@ impl Steering {
     }
 }
 
+fn is_any_denied(state: &MemberState) -> bool {
+    state
+        .members
+        .values()
+        .any(|news| matches!(news, MemberNews::Heard(heard) if heard.1.has(FindingCode::KubernetesDenied)))
+}
+
 fn of_rollout(step: RolloutStep, view: &ReleaseView) -> ReleaseStep {
     match step {
-        RolloutStep::Done => ReleaseStep::Settled,
+        RolloutStep::Done if view.outdated().is_empty() => ReleaseStep::Settled,
+        RolloutStep::Done => {
+            let held: Vec<_> = view.outdated().iter().map(|facts| facts.pod.name.as_str()).collect();
+            ReleaseStep::RolloutHeld(format!(
+                "the rollout is held at partition {}: lower upgrade.partition to update {}",
+                view.staging.partition,
+                held.join(", ")
+            ))
+        }
         RolloutStep::Wait { why } => ReleaseStep::RolloutWaits(why),
         RolloutStep::HandOver(to) => ReleaseStep::HandOver(to),
-        RolloutStep::Evict { pod, uid } => {
-            let is_down = view.pod(&pod).is_some_and(|facts| !facts.pod.is_ready);
-            ReleaseStep::Replace {
-                pod,
-                uid,
-                overrides_budget: is_down || view.workload.replicas > view.members_max,
-            }
+        RolloutStep::Evict { pod, .. } => {
+            replace(view.pod(&pod).expect("the rollout chose it from this view"), view)
         }
+    }
+}
+
+fn replace(facts: &PodFacts, view: &ReleaseView) -> ReleaseStep {
+    ReleaseStep::Replace {
+        pod: facts.pod.name.clone(),
+        uid: facts.pod.uid.clone(),
+        overrides_budget: !facts.pod.is_ready || view.workload.replicas > view.members_max,
     }
 }
 

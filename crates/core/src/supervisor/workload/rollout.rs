@@ -23,7 +23,7 @@ fn wait(why: String) -> RolloutStep {
 impl Rollout<'_> {
     /// Returns the next step: pods that are down first, then followers one at a time, and the leader last.
     pub(crate) fn next(&self) -> RolloutStep {
-        let outdated = self.outdated();
+        let outdated = self.due();
         if outdated.is_empty() {
             return RolloutStep::Done;
         }
@@ -36,9 +36,12 @@ impl Rollout<'_> {
         let is_own = |facts: &PodFacts| self.members.id(&facts.pod.name) == Some(self.members.own);
         let next = outdated
             .into_iter()
-            .min_by_key(|facts| (is_own(facts), facts.pod.is_ready))
+            .min_by_key(|facts| (!facts.keeps_restarting(), is_own(facts), facts.pod.is_ready))
             .expect("there are some");
-        if let Some(why) = self.need_for(next) {
+        let mut updated = self.view.updated().filter(|facts| self.view.workload.wants(&facts.pod.name));
+        if let Some(why) =
+            updated.find_map(|facts| self.objection(facts, next)).or_else(|| self.need_for(next))
+        {
             return wait(why);
         }
         let successor =
@@ -60,8 +63,8 @@ impl Rollout<'_> {
         let is_idle = |facts: &&PodFacts| {
             !facts.pod.is_terminating && !facts.pod.is_ready && !self.members.responds(&facts.pod.name)
         };
-        let idle = self.outdated().into_iter().find(is_idle)?;
-        if let Some(why) = self.doubt() {
+        let idle = self.due().into_iter().filter(is_idle).min_by_key(|facts| !facts.keeps_restarting())?;
+        if let Some(why) = self.doubt(idle) {
             return Some(wait(why));
         }
         let name = &idle.pod.name;
@@ -71,22 +74,34 @@ impl Rollout<'_> {
         Some(self.need_for_volume(idle).map_or_else(|| evict(idle), wait))
     }
 
-    fn outdated(&self) -> Vec<&PodFacts> {
-        let workload = &self.view.workload;
-        // The revision in the status is that of the newest template only once the StatefulSet's controller has seen it.
-        let is_known = !workload.is_deleted && workload.is_observed && !workload.update_revision.is_empty();
-        self.view
-            .pods
-            .iter()
-            .filter(|facts| is_known && workload.wants(&facts.pod.name) && self.view.is_outdated(facts))
-            .collect()
+    /// Returns the outdated pods that the partition does not hold.
+    pub(super) fn due(&self) -> Vec<&PodFacts> {
+        self.view.outdated().into_iter().filter(|facts| !self.view.is_held(facts)).collect()
+    }
+
+    /// Returns why a pod that is ready with the newest template is no reason to give that to `next`.
+    fn objection(&self, updated: &PodFacts, next: &PodFacts) -> Option<String> {
+        let is_too_small = |facts: &PodFacts| {
+            self.members.id(&facts.pod.name).is_some_and(|id| self.members.too_small.contains(&id))
+        };
+        // The cluster takes its quotas from its leader, so the damage would come only with the last step.
+        if is_too_small(updated) && !is_too_small(next) {
+            return Some(format!(
+                "the stored data exceeds a quota that {} has with the newest revision. Raise the memory limit or the quota, delete \
+                 keys, or run `helm rollback`",
+                updated.pod.name
+            ));
+        }
+        self.view.probation(updated, next)
     }
 
     /// Returns why the newest template must not reach another pod. One that is down may be about to recover, and a broken template
-    /// would make that outage last. So one pod at a time tries the template, until any is ready with it.
-    fn doubt(&self) -> Option<String> {
-        if self.view.pods.iter().any(|facts| !self.view.is_outdated(facts) && facts.pod.is_ready) {
-            return None;
+    /// would make that outage last. So one pod at a time tries the template, until any has proved it.
+    fn doubt(&self, next: &PodFacts) -> Option<String> {
+        let ready = self.view.updated().filter(|facts| facts.pod.is_ready);
+        // `None` is the least, so one pod without an objection is enough.
+        if let Some(objection) = ready.map(|facts| self.objection(facts, next)).min() {
+            return objection;
         }
         let is_trying = |name: &&String| {
             let has_template = self.view.pod(name).is_some_and(|facts| !facts.pod.is_terminating);
@@ -145,6 +160,12 @@ impl Rollout<'_> {
     /// One or two voters cannot avoid a pause, but an eviction must not lose their data.
     fn need_for_volume(&self, facts: &PodFacts) -> Option<String> {
         let name = &facts.pod.name;
+        if self.view.is_ephemeral && !self.members.can_spare(name, |_| true) {
+            return Some(format!(
+                "{name} has no persistent volume, and the quorum needs its data: scale up with {}",
+                self.view.scale_command(3)
+            ));
+        }
         (facts.loses_volume && !self.members.can_spare_volume(name, self.view)).then(|| {
             format!("the claim of {name} is being deleted, and the other voters have no quorum without it")
         })

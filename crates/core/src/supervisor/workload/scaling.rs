@@ -13,7 +13,10 @@ use crate::types::NodeId;
 /// Compares the members with what the StatefulSet wants. Members that are no pods of this StatefulSet are left alone.
 pub(crate) fn next_scaling_step(members: &MemberRoll<'_>, view: &ReleaseView) -> Reconciliation {
     let configuration = members.configuration;
-    let leaves = |id: &NodeId| view.is_surplus(members.name(*id));
+    let is_surplus = |id: &NodeId| view.is_surplus(members.name(*id));
+    let casualty =
+        super::trial::casualty(members, view).filter(|_| configuration.voters.keys().any(is_surplus));
+    let leaves = |id: &NodeId| is_surplus(id) || casualty == Some(*id);
     let leaving: Vec<NodeId> = configuration.members().into_keys().filter(leaves).collect();
     // After a scale to zero or a deletion, the same members may start again.
     if leaving.is_empty() || view.workload.is_deleted || view.workload.replicas == 0 {

@@ -6,10 +6,10 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use crate::health::MemberNews;
+use crate::health::{FindingCode, MemberNews};
 use crate::plant::Planted;
 use crate::plant::internal::StatePlant;
-use crate::supervisor::timers::{BUSY_LOOK_INTERVAL, LEAVE_NOTICE, REFUSAL_PATIENCE};
+use crate::supervisor::timers::{BUSY_LOOK_INTERVAL, LEAVE_NOTICE, POD_START_PATIENCE};
 use crate::supervisor::{MemberState, ReplicaFacts};
 use crate::types::{Instant, NodeId};
 
@@ -22,8 +22,7 @@ pub enum PodFate {
     Stays,
     /// It is restarted on an empty volume, because it has no claim or that is being deleted.
     LosesData,
-    /// The API server denies access, as it does once the release is uninstalled.
-    Denied,
+    /// The API server is silent, or denies access.
     Unanswered,
 }
 
@@ -37,8 +36,8 @@ pub struct ExitWait {
     /// `None` leaves it to the quorum whether it waits, as before the API server has answered.
     is_surplus: Option<bool>,
     was_surplus: bool,
-    has_seen_outage: bool,
-    denied_since: Option<Instant>,
+    /// When it learned that it is wanted again.
+    recalled_at: Option<Instant>,
     planted: Planted,
 }
 
@@ -49,20 +48,13 @@ impl ExitWait {
     #[must_use]
     pub fn new(now: Instant, delay: Duration, pod: &str, planted: Planted) -> Self {
         let is_first = pod.ends_with("-0");
-        Self {
-            began: now,
-            delay,
-            is_first,
-            is_surplus: None,
-            was_surplus: false,
-            has_seen_outage: false,
-            denied_since: None,
-            planted,
-        }
+        Self { began: now, delay, is_first, is_surplus: None, was_surplus: false, recalled_at: None, planted }
     }
 
     pub fn note(&mut self, now: Instant, fate: PodFate) {
-        self.denied_since = (fate == PodFate::Denied).then(|| self.denied_since.unwrap_or(now));
+        if self.is_surplus() && fate == PodFate::Stays {
+            self.recalled_at = Some(now);
+        }
         self.was_surplus |= fate == PodFate::Surplus;
         match fate {
             // A scale-down was called off. The pods that waited may hold the only copies, and would all exit at once.
@@ -74,15 +66,7 @@ impl ExitWait {
                 self.is_surplus = Some(false);
             }
             // No answer is not an answer, so the last knowledge stands.
-            PodFate::Unanswered => self.has_seen_outage = true,
-            PodFate::Denied => {
-                // An API server that has just started denies everything until it has loaded the roles.
-                let is_doubtful = self.has_seen_outage || self.was_surplus;
-                if !is_doubtful || self.denied_since.is_some_and(|since| now.since(since) >= REFUSAL_PATIENCE)
-                {
-                    self.is_surplus = Some(false);
-                }
-            }
+            PodFate::Unanswered => {}
         }
     }
 
@@ -97,7 +81,12 @@ impl ExitWait {
         let is_blank = replica.configuration.voters.is_empty() && !state.is_stateless;
         // Others that stop at the same time have said so once the notice is over.
         let can_be_spared = now.since(self.began) >= LEAVE_NOTICE && state.can_be_spared;
-        !is_blank && self.is_surplus.unwrap_or(!self.is_first && !can_be_spared)
+        // The rollback that has called off a scale-down may be about to repair the pod that it waited for.
+        let awaits_repair = self.recalled_at.is_some_and(|at| now.since(at) < POD_START_PATIENCE)
+            && !can_be_spared
+            && replica.leader.is_some()
+            && state.members.values().any(|news| matches!(news, MemberNews::Silent(_)));
+        !is_blank && (awaits_repair || self.is_surplus.unwrap_or(!self.is_first && !can_be_spared))
     }
 
     #[must_use]
@@ -133,7 +122,14 @@ pub fn choose_successor(replica: &ReplicaFacts, state: &MemberState) -> Option<N
     let best = able.min_by_key(|peer| {
         // The core counts a member that has just been killed as active for another election timeout.
         let is_disconnected = !state.levels.contains_key(&peer.id);
-        (is_disconnected, state.remedies.sick.contains(&peer.id), Reverse(peer.match_index))
+        let would_refuse_writes = matches!(state.members.get(&peer.id), Some(MemberNews::Heard(heard))
+            if heard.1.has(FindingCode::DiskLow) || heard.1.has(FindingCode::QuotaTooSmall));
+        (
+            is_disconnected,
+            would_refuse_writes,
+            state.remedies.sick.contains(&peer.id),
+            Reverse(peer.match_index),
+        )
     });
     best.map(|peer| peer.id)
 }

@@ -16,19 +16,32 @@ enum Trouble {
     Missing,
     /// Its process is silent, and its kubelet does not confirm that it has ended.
     NodeSilent,
+    /// Its process responds, but its kubelet does not.
+    KubeletSilent,
     Unscheduled,
     NotStarted,
+    Restarting,
+    /// It runs, but with another value of this setting than the member that looks.
+    CutOff(&'static str),
+    /// It runs, but the TLS handshake with it fails.
+    Distrusted,
     /// Its claim waits for it to stop.
     LosesVolume,
 }
 
 impl Trouble {
-    fn of(facts: Option<&PodFacts>, is_wanted: bool, members: &MemberRoll<'_>) -> Option<Self> {
-        let Some(facts) = facts else { return is_wanted.then_some(Self::Missing) };
+    fn of(name: &str, view: &ReleaseView, members: &MemberRoll<'_>) -> Option<Self> {
+        let is_wanted = view.workload.wants(name);
+        let Some(facts) = view.pod(name) else { return is_wanted.then_some(Self::Missing) };
         let is_silent = !members.responds(&facts.pod.name);
         // Kubernetes marks only pods that were ready when their node was lost.
         let has_vanished = facts.process == MemberProcess::Started && members.is_unreachable(&facts.pod.name);
-        if is_silent && (facts.pod.is_terminating || facts.is_node_lost || has_vanished) {
+        let is_overdue = facts.grace.is_some_and(|grace| grace.left.is_zero());
+        if let Some(mismatch) = Self::mismatch(facts, view, members).filter(|_| is_silent) {
+            Some(mismatch)
+        } else if !is_silent && (facts.is_node_lost || is_overdue) {
+            Some(Self::KubeletSilent)
+        } else if is_silent && (facts.pod.is_terminating || facts.is_node_lost || has_vanished) {
             Some(Self::NodeSilent)
         } else if facts.pod.is_terminating || !is_wanted {
             None
@@ -36,13 +49,36 @@ impl Trouble {
             Some(Self::Unscheduled)
         } else if facts.loses_volume {
             Some(Self::LosesVolume)
+        } else if facts.keeps_restarting() {
+            Some(Self::Restarting)
         } else {
             (is_silent && facts.process == MemberProcess::Down).then_some(Self::NotStarted)
         }
     }
 
+    fn mismatch(facts: &PodFacts, view: &ReleaseView, members: &MemberRoll<'_>) -> Option<Self> {
+        let own = view.pod(members.name(members.own))?;
+        if facts.process != MemberProcess::Started
+            || facts.pod.is_terminating
+            || own.pod.revision == facts.pod.revision
+        {
+            return None;
+        }
+        let differing = facts
+            .peering
+            .iter()
+            .find(|(name, value)| own.peering.get(*name).is_some_and(|own| own != *value));
+        let is_distrusted = members.id(&facts.pod.name).is_some_and(|id| members.distrusted.contains(&id));
+        differing.map(|(name, _)| Self::CutOff(name)).or(is_distrusted.then_some(Self::Distrusted))
+    }
+
     fn patience(self) -> Duration {
-        if self == Self::NotStarted { POD_START_PATIENCE } else { POD_STUCK_AFTER }
+        match self {
+            Self::NotStarted => POD_START_PATIENCE,
+            // The kubelet has done the counting, and the member that looks may not live long either.
+            Self::Restarting => Duration::ZERO,
+            _ => POD_STUCK_AFTER,
+        }
     }
 }
 
@@ -67,7 +103,7 @@ impl TroubledPods {
         let existing = view.pods.iter().map(|facts| facts.pod.name.clone());
         for name in existing.chain(view.wanted()).filter(|_| !view.workload.is_deleted) {
             let facts = view.pod(&name);
-            let Some(trouble) = Trouble::of(facts, view.workload.wants(&name), members) else { continue };
+            let Some(trouble) = Trouble::of(&name, view, members) else { continue };
             let uid = facts.map(|facts| facts.pod.uid.clone()).unwrap_or_default();
             let known = before.get(&name).filter(|(was, of, _)| *was == trouble && *of == uid);
             self.0.insert(name, (trouble, uid, known.map_or(now, |(.., since)| *since)));
@@ -137,15 +173,13 @@ fn advise_on_pod(
         Trouble::Unscheduled => format!(
             "Pod {name} is not scheduled, and {describe} shows why. Keep its claim: the other voters are not known to have a quorum"
         ),
-        // A leader does that by itself, once it trusts the template.
-        Trouble::NotStarted if view.is_outdated(facts) && !is_led => {
-            format!(
-                "Pod {name} does not start, and no leader can update it. {delete} gives it the current pod template"
-            )
-        }
-        Trouble::NotStarted => format!(
-            "Pod {name} does not start, and {describe} shows why. If the pod template is at fault, correct it or run `helm rollback`"
+        Trouble::KubeletSilent => format!(
+            "Pod {name} still runs, but the kubelet of node {node} is silent, so Services and rollouts cannot use it. Restart that \
+             kubelet, and do not delete the pod by force while it runs"
         ),
+        Trouble::NotStarted | Trouble::Restarting | Trouble::CutOff(_) | Trouble::Distrusted => {
+            advise_on_template(trouble, facts, view, is_led)
+        }
         Trouble::LosesVolume if can_spare_volume => {
             format!(
                 "The claim of pod {name} is being deleted. Finish the replacement of its volume with {delete}"
@@ -158,4 +192,31 @@ fn advise_on_pod(
     };
     let cause: String = facts.cause.chars().take(CAUSE_CHARS_MAX).collect();
     if cause.is_empty() { advice } else { format!("{advice}. Kubernetes reports: {cause}") }
+}
+
+fn advise_on_template(trouble: Trouble, facts: &PodFacts, view: &ReleaseView, is_led: bool) -> String {
+    let name = &facts.pod.name;
+    let symptom = match trouble {
+        Trouble::CutOff(setting) => format!("is cut off from members with another {setting}"),
+        Trouble::Distrusted => "and the other members do not accept each other's certificates".to_owned(),
+        Trouble::Restarting => "keeps restarting".to_owned(),
+        _ => "does not start".to_owned(),
+    };
+    // Otherwise the leader does that by itself, once it trusts the template.
+    if view.is_outdated(facts) && (!is_led || view.is_held(facts)) {
+        let why = if is_led { "the partition holds it" } else { "no leader can update it" };
+        let delete = view.kubectl(&format!("delete pod {name}"));
+        format!("Pod {name} {symptom}, and {why}. {delete} gives it the current pod template")
+    } else if matches!(trouble, Trouble::CutOff(_) | Trouble::Distrusted) {
+        format!(
+            "Pod {name} {symptom}. Undo the change, or restart all members together: run {}, wait until the pods are gone, and run {}",
+            view.scale_command(0),
+            view.scale_command(view.workload.replicas)
+        )
+    } else {
+        let describe = view.kubectl(&format!("describe pod {name}"));
+        format!(
+            "Pod {name} {symptom}, and {describe} shows why. If the pod template is at fault, correct it or run `helm rollback`"
+        )
+    }
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::health::MemberNews;
+use super::staging::{Restarts, Staging};
+use crate::health::{FindingCode, MemberNews};
 use crate::membership::internal::SilenceCause;
 use crate::membership::{MemberHealth, Pod, Workload};
 use crate::plant::Planted;
@@ -43,6 +44,15 @@ pub struct PodFacts {
     pub grace: Option<GracePeriod>,
     /// Kubernetes' reason why it does not run. It is only shown.
     pub cause: String,
+    /// By the API server's clock. It only orders pods.
+    pub created_s: i64,
+    /// Since its `Ready` condition last changed.
+    pub ready_for: Duration,
+    pub restarts: Option<Restarts>,
+    /// The settings in which members must agree to connect, by the chart's name for each.
+    pub peering: BTreeMap<&'static str, String>,
+    /// Its service account is no longer bound to the members' role. Only the upgrade's Job can read that.
+    pub lacks_role: bool,
 }
 
 /// A StatefulSet, and its pods as they were read after it. So a scale-down sees every deletion that preceded it.
@@ -52,6 +62,9 @@ pub struct ReleaseView {
     pub workload: Workload,
     pub members_max: u32,
     pub pods: Vec<PodFacts>,
+    pub staging: Staging,
+    /// The data is known to be in an `emptyDir`.
+    pub is_ephemeral: bool,
 }
 
 impl ReleaseView {
@@ -86,6 +99,22 @@ impl ReleaseView {
         facts.pod.revision != self.workload.update_revision
     }
 
+    /// Returns the wanted pods of an earlier template.
+    pub(super) fn outdated(&self) -> Vec<&PodFacts> {
+        let workload = &self.workload;
+        // The revision in the status is that of the newest template only once the StatefulSet's controller has seen it.
+        let is_known = !workload.is_deleted && workload.is_observed && !workload.update_revision.is_empty();
+        self.pods
+            .iter()
+            .filter(|facts| is_known && workload.wants(&facts.pod.name) && self.is_outdated(facts))
+            .collect()
+    }
+
+    /// Returns the pods of the newest template, including surplus ones.
+    pub(super) fn updated(&self) -> impl Iterator<Item = &PodFacts> {
+        self.pods.iter().filter(|facts| !self.is_outdated(facts))
+    }
+
     /// Returns a command for people to copy.
     pub(super) fn kubectl(&self, arguments: &str) -> String {
         match self.namespace.as_str() {
@@ -117,6 +146,14 @@ pub(crate) struct MemberRoll<'a> {
     impaired: BTreeSet<NodeId>,
     /// Those at whose address nothing responds, not even with a refusal.
     unreachable: BTreeSet<NodeId>,
+    /// Those with which the TLS handshake fails.
+    pub(super) distrusted: BTreeSet<NodeId>,
+    /// Those whose own quotas are below the stored data.
+    pub(super) too_small: BTreeSet<NodeId>,
+    /// Those that the API server denies access.
+    pub(super) denied: BTreeSet<NodeId>,
+    /// Those that would pass the leadership on, for their health or their disk space.
+    reluctant: BTreeSet<NodeId>,
     pub(super) damaged: Option<NodeId>,
     pub(super) planted: Planted,
 }
@@ -131,6 +168,10 @@ impl<'a> MemberRoll<'a> {
             leaving: BTreeSet::new(),
             impaired: BTreeSet::new(),
             unreachable: BTreeSet::new(),
+            distrusted: BTreeSet::new(),
+            too_small: BTreeSet::new(),
+            denied: BTreeSet::new(),
+            reluctant: BTreeSet::new(),
             damaged: None,
             planted: Planted::NONE,
         }
@@ -149,6 +190,7 @@ impl<'a> MemberRoll<'a> {
         let health: Vec<_> = replica.configuration.members().into_keys().map(health).collect();
         let mut roll = Self {
             impaired: state.remedies.stalled.clone(),
+            reluctant: state.remedies.ailing.clone(),
             planted,
             ..Self::new(replica.id, &replica.configuration, &health)
         };
@@ -158,10 +200,17 @@ impl<'a> MemberRoll<'a> {
             {
                 roll.unreachable.insert(*id);
             }
+            if matches!(news, MemberNews::Silent(Some(silence)) if silence.cause == Some(SilenceCause::Certificate))
+            {
+                roll.distrusted.insert(*id);
+            }
             let MemberNews::Heard(heard) = news else { continue };
             let (vitals, conditions) = &**heard;
             roll.leaving.extend(vitals.is_leaving.then_some(*id));
             roll.impaired.extend(vitals.is_stateless.then_some(*id));
+            roll.too_small.extend(conditions.has(FindingCode::QuotaTooSmall).then_some(*id));
+            roll.denied.extend(conditions.has(FindingCode::KubernetesDenied).then_some(*id));
+            roll.reluctant.extend(conditions.has(FindingCode::DiskLow).then_some(*id));
             roll.damaged = roll.damaged.or(conditions.has_damage().then_some(*id));
         }
         roll
@@ -199,6 +248,19 @@ impl<'a> MemberRoll<'a> {
     /// Returns whether a member can take part in commits now, and is not known to stop.
     pub(super) fn is_able(&self, id: NodeId) -> bool {
         self.is_caught_up(id) && !self.impaired.contains(&id) && !self.is_leaving(id)
+    }
+
+    /// Returns the other voters that would take the leadership and keep it.
+    pub(super) fn willing_leaders(&self) -> impl Iterator<Item = NodeId> {
+        let is_willing = |id: &NodeId| {
+            [&self.reluctant, &self.denied, &self.too_small].iter().all(|set| !set.contains(id))
+        };
+        self.configuration
+            .voters
+            .keys()
+            .copied()
+            .filter(|id| *id != self.own && self.is_able(*id))
+            .filter(is_willing)
     }
 
     /// Returns whether the voters for which `stays` holds form a quorum without the member of `pod`.

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::{GracePeriod, MemberProcess, PodFacts, ReleaseView, RolloutRepair};
+use kuberaft_core::internal::{GracePeriod, MemberProcess, PodFacts, ReleaseView, RolloutRepair, Staging};
 
-use super::kubelet::Container;
+use super::kubelet::{Container, RunHistory};
 use crate::membership::{Pod, Workload};
 use crate::raft::Configuration;
 use crate::random::Random;
@@ -31,10 +31,26 @@ pub(super) enum ApiError {
     Denied,
 }
 
+/// What is wrong with a pod template.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sim) enum TemplateFlaw {
+    MissingImage,
+    /// Its process exits so many seconds after each start.
+    CrashesAfter(u64),
+}
+
+#[derive(Clone, Copy, Default)]
+pub(in crate::sim) struct SimTemplate {
+    pub(in crate::sim) flaw: Option<TemplateFlaw>,
+    pub(in crate::sim) account: usize,
+}
+
 /// A Kubernetes node.
 #[derive(Clone, Copy, Default)]
 pub(in crate::sim) struct Host {
     pub(in crate::sim) off_since: Option<Instant>,
+    /// Its containers run on meanwhile.
+    pub(in crate::sim) kubelet_stopped_since: Option<Instant>,
     pub(in crate::sim) is_cordoned: bool,
     /// It has the taint `out-of-service`, or its object is deleted. Either way its pods are removed without their kubelet.
     pub(in crate::sim) is_written_off: bool,
@@ -52,6 +68,10 @@ pub(in crate::sim) struct SimPod {
     pub(in crate::sim) template: usize,
     pub(in crate::sim) host: Option<usize>,
     pub(in crate::sim) deleted_at: Option<Instant>,
+    /// When its `Ready` condition was last false.
+    pub(super) unready_at: Instant,
+    pub(in crate::sim) history: RunHistory,
+    pub(super) reported_history: RunHistory,
     /// What its kubelet last reported.
     pub(super) reported: MemberProcess,
     /// The control plane has cleared its `Ready` condition.
@@ -86,6 +106,8 @@ struct BudgetStatus {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) enum Deed {
     Replaced(usize),
+    /// Its template has made it exit.
+    Crashed(usize),
     /// It has exited of its own accord, and was told to stop at this time.
     Exited(usize, Instant),
 }
@@ -94,8 +116,10 @@ pub(in crate::sim) struct ControlPlane {
     pub(super) random: Random,
     pub(in crate::sim) replicas: usize,
     pub(in crate::sim) template: usize,
-    /// Whether each template names an image that does not exist.
-    pub(in crate::sim) broken: Vec<bool>,
+    pub(in crate::sim) templates: Vec<SimTemplate>,
+    pub(in crate::sim) staging: Staging,
+    /// Otherwise only the newest template's account has the role, as after a rendering without the cluster.
+    pub(in crate::sim) binds_all_accounts: bool,
     pub(in crate::sim) generation: u64,
     /// The generation and the template in the StatefulSet's status.
     observed: (u64, usize),
@@ -122,11 +146,13 @@ impl ControlPlane {
         Self {
             replicas: random.pick(&[1, 2, 3, 3, 3, 3, 5, 5]),
             template: 0,
-            broken: vec![false],
+            templates: vec![SimTemplate::default()],
+            binds_all_accounts: false,
             generation: 1,
             observed: (0, 0),
             grace: Duration::from_secs(random.pick(&[30, 300, 300])),
             has_local_volumes: random.chance(600),
+            staging: Staging { min_ready: Duration::from_secs(random.pick(&[0, 0, 10, 70])), partition: 0 },
             pods: Default::default(),
             claims: Default::default(),
             hosts: Default::default(),
@@ -165,6 +191,22 @@ impl ControlPlane {
         }
     }
 
+    /// The same for a request that needs the members' role.
+    pub(super) fn request_by(&mut self, now: Instant, node: usize) -> Result<(), ApiError> {
+        self.request(now)?;
+        if self.lacks_role(node) { Err(ApiError::Denied) } else { Ok(()) }
+    }
+
+    pub(in crate::sim) fn lacks_role(&self, node: usize) -> bool {
+        let bound = self.templates[self.template].account;
+        !self.binds_all_accounts
+            && self.pods[node].as_ref().is_some_and(|pod| self.templates[pod.template].account != bound)
+    }
+
+    pub(in crate::sim) fn flaw_of(&self, node: usize) -> Option<TemplateFlaw> {
+        self.templates[self.pods[node].as_ref()?.template].flaw
+    }
+
     pub(super) fn workload(&self) -> Workload {
         Workload {
             name: "kv".into(),
@@ -194,14 +236,23 @@ impl ControlPlane {
             grace: pod
                 .deleted_at
                 .map(|at| GracePeriod { length: self.grace, left: at.after(self.grace).since(now) }),
-            cause: String::new(),
+            created_s: pod.uid.cast_signed(),
+            ready_for: now.since(pod.unready_at),
+            restarts: pod.reported_history.restarts(now),
+            lacks_role: self.lacks_role(node),
+            ..PodFacts::default()
         })
     }
 
     /// Reads all pods, or those that a member with this configuration asks for.
     pub(super) fn view(&self, now: Instant, configuration: Option<&Configuration>) -> ReleaseView {
         let members_max = u32::try_from(PODS).expect("five");
-        let mut view = ReleaseView { workload: self.workload(), members_max, ..ReleaseView::default() };
+        let mut view = ReleaseView {
+            workload: self.workload(),
+            members_max,
+            staging: self.staging,
+            ..ReleaseView::default()
+        };
         let existing = u32::try_from(self.pod_count()).expect("at most five");
         let names = configuration.map(|configuration| view.pods_to_read(existing, configuration));
         let is_read = |node: &usize| names.as_ref().is_none_or(|names| names.contains(&pod_name(*node)));
@@ -259,6 +310,9 @@ impl ControlPlane {
 
     /// Runs each controller by chance, so that they lag behind each other. Returns the pods whose volumes are deleted.
     pub(super) fn reconcile(&mut self, now: Instant) -> Vec<usize> {
+        for pod in self.pods.iter_mut().flatten().filter(|pod| !pod.is_serving()) {
+            pod.unready_at = now;
+        }
         if !self.is_up(now) {
             return Vec::new();
         }
@@ -301,6 +355,9 @@ impl ControlPlane {
                 template: self.template,
                 host: None,
                 deleted_at: None,
+                unready_at: now,
+                history: RunHistory::default(),
+                reported_history: RunHistory::default(),
                 reported: MemberProcess::Down,
                 is_marked: false,
                 container: Container::default(),
@@ -315,8 +372,10 @@ impl ControlPlane {
             return;
         }
         let fits = |host: &usize| {
-            let Host { off_since, is_cordoned, .. } = self.hosts[*host];
-            off_since.is_none() && !is_cordoned && claim.host.is_none_or(|bound| bound == *host)
+            let Host { off_since, kubelet_stopped_since, is_cordoned, .. } = self.hosts[*host];
+            off_since.or(kubelet_stopped_since).is_none()
+                && !is_cordoned
+                && claim.host.is_none_or(|bound| bound == *host)
         };
         let load = |host: &usize| self.pods.iter().flatten().filter(|pod| pod.host == Some(*host)).count();
         let host = (0..HOSTS).filter(fits).min_by_key(load);
@@ -326,12 +385,10 @@ impl ControlPlane {
 
     fn follow_host(&mut self, now: Instant, node: usize) {
         let Some(pod) = &mut self.pods[node] else { return };
-        let Some(Host { off_since: Some(since), is_written_off, .. }) = pod.host.map(|host| self.hosts[host])
-        else {
-            return;
-        };
+        let Some(host) = pod.host.map(|host| self.hosts[host]) else { return };
+        let Some(since) = host.kubelet_stopped_since.into_iter().chain(host.off_since).min() else { return };
         pod.is_marked = now.since(since) >= NODE_GRACE;
-        if is_written_off && pod.is_marked {
+        if host.is_written_off && pod.is_marked {
             self.remove(node);
         } else if now.since(since) >= NODE_GRACE + NODE_TOLERATION {
             self.delete(now, node);

@@ -32,8 +32,14 @@ impl Cluster {
         self.kube_mut().request(now).is_ok()
     }
 
+    /// The same for a request of this pod, which may have lost its role.
+    pub(super) fn is_served(&mut self, node: usize) -> bool {
+        let now = self.now;
+        self.kube_mut().request_by(now, node).is_ok()
+    }
+
     pub(in crate::sim) fn expected_pods(&mut self, node: usize) -> Result<InitialCluster, String> {
-        if !self.reaches_api() || node >= self.kube().replicas {
+        if !self.is_served(node) || node >= self.kube().replicas {
             return Err("the StatefulSet is not known to want this pod".into());
         }
         let member = |name: String| InitialMember { address: format!("{name}:1"), name };
@@ -86,7 +92,7 @@ impl Cluster {
             silent: &leader.followers.iter().map(|peer| (peer.id, peer.silent_for)).collect(),
             election_timeout,
             replace_after: silent_before_replaced(election_timeout),
-            not_admitted: self.check_pod(node).err(),
+            not_admitted: self.check_pod(Self::index_of(leader.id), node).err(),
         };
         match on_join(&view, &new) {
             JoinStep::Done => Ok(leader.configuration_index),
@@ -99,8 +105,8 @@ impl Cluster {
         }
     }
 
-    fn check_pod(&mut self, node: usize) -> Result<(), AdminError> {
-        if !self.reaches_api() || node >= self.kube().replicas {
+    fn check_pod(&mut self, leader: usize, node: usize) -> Result<(), AdminError> {
+        if !self.is_served(leader) || node >= self.kube().replicas {
             return Err(AdminError::new(
                 AdminReason::NotAdmitted,
                 "the StatefulSet is not known to want this pod",
@@ -128,7 +134,7 @@ impl Cluster {
     pub(in crate::sim) fn check_place(&mut self, node: usize, rejoins: bool) -> bool {
         let Some(own) = self.replica_facts(node).filter(|own| own.leader.is_none()) else { return false };
         let Some(cluster_id) = self.machines[node].directory.standing.cluster_id() else { return false };
-        let pods = if self.reaches_api() {
+        let pods = if self.is_served(node) {
             [self.kube().workload().pods(), self.surplus_pods()].concat()
         } else {
             Vec::new()

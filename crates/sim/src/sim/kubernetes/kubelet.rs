@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::MemberProcess;
+use kuberaft_core::internal::{MemberProcess, Restarts};
 
 use super::member::PodMember;
-use super::{SimPod, pod_name};
+use super::{Deed, SimPod, TemplateFlaw, pod_name};
 use crate::sim::cluster::Cluster;
 use crate::sim::disk::Crash;
 use crate::types::Instant;
@@ -13,6 +13,37 @@ use crate::types::Instant;
 /// The chart's readiness probe.
 const PROBE_PERIOD: Duration = Duration::from_secs(2);
 const PROBE_FAILURES: u32 = 5;
+/// The first restart is immediate. The wait before each later one doubles, until a container has run for twice the maximum.
+const BACK_OFF_FIRST: Duration = Duration::from_secs(10);
+const BACK_OFF_MAX: Duration = Duration::from_mins(5);
+
+/// The runs of a pod's container.
+#[derive(Clone, Copy, Default)]
+pub(in crate::sim) struct RunHistory {
+    started_at: Option<Instant>,
+    pub(in crate::sim) exits: u32,
+    pub(in crate::sim) last_run: Duration,
+    back_off: Duration,
+    pub(in crate::sim) backs_off_until: Instant,
+}
+
+impl RunHistory {
+    fn end_run(&mut self, now: Instant) {
+        let Some(started_at) = self.started_at.take() else { return };
+        self.exits += 1;
+        self.last_run = now.since(started_at);
+        if self.last_run >= 2 * BACK_OFF_MAX {
+            self.back_off = Duration::ZERO;
+        }
+        self.backs_off_until = now.after(self.back_off);
+        self.back_off = (2 * self.back_off).clamp(BACK_OFF_FIRST, BACK_OFF_MAX);
+    }
+
+    pub(super) fn restarts(self, now: Instant) -> Option<Restarts> {
+        let running_for = self.started_at.map(|at| now.since(at)).unwrap_or_default();
+        (self.exits > 0).then_some(Restarts { exits: self.exits, last_run: self.last_run, running_for })
+    }
+}
 
 /// What only its kubelet knows of a pod.
 #[derive(Default)]
@@ -36,12 +67,30 @@ impl Cluster {
         self.machines[node].process.is_some() || self.machines[node].founder.is_some()
     }
 
+    fn run_container(&mut self, node: usize) {
+        let now = self.now;
+        let Some(started_at) = self.kube().pods[node].as_ref().and_then(|pod| pod.history.started_at) else {
+            return;
+        };
+        let is_due = matches!(self.kube().flaw_of(node), Some(TemplateFlaw::CrashesAfter(seconds)) if now.since(started_at).as_secs() >= seconds);
+        if is_due && self.is_alive(node) {
+            self.crash(node, Crash::Killed, "its template crashes");
+            self.kube_mut().deeds.push(Deed::Crashed(node));
+        }
+        if !self.is_alive(node) {
+            self.pod_mut(node).history.end_run(now);
+        }
+    }
+
     pub(super) fn run_kubelet(&mut self, node: usize) {
+        self.run_container(node);
         let (now, kube) = (self.now, self.kube());
         let Some((pod, host)) = kube.pods[node].as_ref().and_then(|pod| Some((pod, pod.host?))) else {
             return;
         };
-        let (is_up, grace, is_broken) = (kube.is_up(now), kube.grace, kube.broken[pod.template]);
+        let (is_up, grace) = (kube.is_up(now), kube.grace);
+        let may_start =
+            kube.flaw_of(node) != Some(TemplateFlaw::MissingImage) && now >= pod.history.backs_off_until;
         if kube.hosts[host].off_since.is_some() {
             if self.is_alive(node) {
                 self.crash(node, Crash::PowerLost, "its node is off");
@@ -50,11 +99,14 @@ impl Cluster {
             *container = Container { has_run: container.has_run, ..Container::default() };
             return;
         }
+        if kube.hosts[host].kubelet_stopped_since.is_some() {
+            return;
+        }
         let is_deleted = pod.deleted_at.is_some();
         let signalled_at = pod.container.signalled_at;
         match signalled_at {
             None if is_deleted && is_up => self.signal(node),
-            None if !self.is_alive(node) && !is_broken => self.start_container(node),
+            None if !self.is_alive(node) && may_start => self.start_container(node),
             Some(at) if self.is_alive(node) && now.since(at) >= grace => {
                 self.crash(node, Crash::Killed, "its grace period is over");
             }
@@ -68,6 +120,7 @@ impl Cluster {
             let pod = self.pod_mut(node);
             pod.reported = pod.container.probed;
             pod.is_marked = false;
+            pod.reported_history = pod.history;
         }
     }
 
@@ -81,6 +134,7 @@ impl Cluster {
         if *container.start_at.get_or_insert(due) <= now {
             *container =
                 Container { has_run: true, probe_at: now.after(PROBE_PERIOD), ..Container::default() };
+            self.pod_mut(node).history.started_at = Some(now);
             self.tell(|| format!("{} starts", pod_name(node)));
             self.check_latch(node);
             self.start(node);

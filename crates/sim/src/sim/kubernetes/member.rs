@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use kuberaft_core::internal::{
-    Course, ExitWait, News, PodFate, ReleaseStep, ReleaseView, RepairStep, RolloutRepair, Steering,
-    choose_successor,
+    Condition, Course, ExitWait, FindingCode, News, PodFate, ReleaseStep, ReleaseView, RepairStep,
+    RolloutRepair, Steering, choose_successor,
 };
 
 use super::control_plane::{ApiError, Deed};
@@ -29,6 +29,7 @@ pub(in crate::sim) struct PodMember {
     reading: Option<(Instant, ReleaseView)>,
     /// Its warnings, as they are in its Events.
     pub(in crate::sim) warnings: Vec<String>,
+    is_denied: bool,
     stopping: Option<Stopping>,
 }
 
@@ -50,8 +51,15 @@ impl Cluster {
             seen: Default::default(),
             reading: None,
             warnings: Vec::new(),
+            is_denied: false,
             stopping: None,
         })
+    }
+
+    /// Returns what the controller adds to a member's survey, as far as the others act on it.
+    pub(in crate::sim) fn release_condition(&self, node: usize) -> Option<Condition> {
+        let member = self.kubernetes.as_ref()?.pods[node].as_ref()?.container.member.as_ref()?;
+        member.is_denied.then(|| Condition::new(FindingCode::KubernetesDenied, ""))
     }
 
     pub(super) fn run_controller(&mut self, node: usize) {
@@ -69,14 +77,22 @@ impl Cluster {
     }
 
     fn begin_look(&mut self, node: usize) {
-        let Some(replica) = self.replica_facts(node) else { return };
+        let Some((replica, supervised)) = self.replica_facts(node).zip(self.supervised(node)) else { return };
+        let state = supervised.state.clone();
         let (now, local) = (self.now, self.machines[node].clock.local(self.now));
-        if !self.member(node).steering.should_look(local, &replica) {
+        if !self.member(node).steering.should_look(local, &replica, &state) {
             return self.follow_course(node, Course::IDLE);
         }
-        if !self.reaches_api() {
-            self.member(node).look_at = now.after(Course::RETRY);
-            return;
+        match self.kube_mut().request_by(now, node) {
+            Ok(()) => {}
+            Err(ApiError::Unanswered) => {
+                self.member(node).look_at = now.after(Course::RETRY);
+                return;
+            }
+            Err(ApiError::Denied) => {
+                let course = self.member(node).steering.decide_denied(local, &replica, &state);
+                return self.follow_course(node, course);
+            }
         }
         let view = self.kube().view(now, Some(&replica.configuration));
         let random = &mut self.kube_mut().random;
@@ -93,15 +109,17 @@ impl Cluster {
     }
 
     fn follow_course(&mut self, node: usize, course: Course) {
-        let Course { step, stuck, too_few_replicas, pause } = course;
+        let Course { step, stuck, too_few_replicas, denied, pause, .. } = course;
         let (now, own) = (self.now, self.machines[node].id);
         let member = self.member(node);
         member.look_at = now.after(pause);
-        member.warnings = stuck.into_values().chain(too_few_replicas).collect();
+        member.is_denied = denied.is_some();
+        member.warnings = stuck.into_values().chain(too_few_replicas).chain(denied).collect();
         match step {
             ReleaseStep::Settled
             | ReleaseStep::Pause
             | ReleaseStep::ScaleDownWaits(_)
+            | ReleaseStep::RolloutHeld(_)
             | ReleaseStep::RolloutWaits(_) => {}
             ReleaseStep::Verify { ticket } => {
                 self.tell_supervisor(node, now, News::VerificationWanted { member: own, ticket });
@@ -109,7 +127,7 @@ impl Cluster {
             ReleaseStep::HandOver(to) => self.transfer(node, to),
             ReleaseStep::Remove { change, expected } => self.change_members(node, change, expected),
             ReleaseStep::Replace { pod, uid, overrides_budget } => {
-                let Some(target) = self.find_pod(&pod, &uid).filter(|_| self.reaches_api()) else { return };
+                let Some(target) = self.find_pod(&pod, &uid).filter(|_| self.is_served(node)) else { return };
                 let kube = self.kube_mut();
                 if kube.evict(now, target) || overrides_budget {
                     kube.delete(now, target);
@@ -162,7 +180,7 @@ impl Cluster {
         }
         if stopping.look_at <= now {
             stopping.look_at = now.after(ExitWait::INTERVAL);
-            let fate = match self.kube_mut().request(now) {
+            let fate = match self.kube_mut().request_by(now, node) {
                 Ok(()) if self.kube().workload().is_scaled_below(&pod_name(node), "kv") => PodFate::Surplus,
                 Ok(())
                     if self.kube().workload().wants(&pod_name(node))
@@ -171,8 +189,7 @@ impl Cluster {
                     PodFate::LosesData
                 }
                 Ok(()) => PodFate::Stays,
-                Err(ApiError::Denied) => PodFate::Denied,
-                Err(ApiError::Unanswered) => PodFate::Unanswered,
+                Err(_) => PodFate::Unanswered,
             };
             stopping.wait.note(local, fate);
             stopping.takes_clients = stopping.wait.takes_clients(local, &replica, &state);

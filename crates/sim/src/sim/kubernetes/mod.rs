@@ -16,7 +16,9 @@ mod member;
 
 use std::time::Duration;
 
-pub(super) use self::control_plane::{ControlPlane, Deed, HOSTS, NODE_TOLERATION, PODS, SimPod, pod_name};
+pub(super) use self::control_plane::{
+    ControlPlane, Deed, HOSTS, NODE_TOLERATION, PODS, SimPod, SimTemplate, TemplateFlaw, pod_name,
+};
 use super::cluster::Cluster;
 use crate::membership::Standing;
 use crate::membership::latch::Latch;

@@ -47,6 +47,7 @@ impl Cluster {
             Errand::Announce(kind) => return self.tell(|| format!("n{} {}", node + 1, kind.deed())),
             Errand::RaiseLevel { .. } => unreachable!("no peer understands a higher level"),
             Errand::Survey => News::Surveyed(Survey {
+                noticed: self.release_condition(node).into_iter().collect(),
                 copy_bytes: Some(stored_bytes(&self.process(node).store())),
                 ..Survey::default()
             }),

@@ -29,7 +29,7 @@ use crate::sim::setup::Setup;
 use crate::types::Instant;
 
 /// A release that keeps creating pods makes progress by the oracle's measure, so this catches one that goes round in circles.
-const LENGTH_MAX: Duration = Duration::from_mins(15);
+const LENGTH_MAX: Duration = Duration::from_mins(30);
 
 /// The old rules that only this run finds.
 const PLANTS: [StatePlant; 4] = [

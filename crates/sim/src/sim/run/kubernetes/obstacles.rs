@@ -5,11 +5,13 @@ use super::operator::Operation;
 use crate::membership::Standing;
 use crate::raft::Configuration;
 use crate::sim::cluster::Cluster;
-use crate::sim::kubernetes::{PODS, pod_name};
+use crate::sim::kubernetes::{PODS, SimPod, pod_name};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Obstacle {
     BrokenTemplate,
+    /// No pod that has the role can take the leadership.
+    LostRole,
     /// An outdated pod cannot start, and neither a leader nor the upgrade's Job is there to replace it.
     BrokenPod(usize),
     /// A pod, and its node that is gone.
@@ -27,6 +29,7 @@ impl Obstacle {
     pub(super) fn is_named_by(self, warning: &str) -> bool {
         let (pod, command) = match self {
             Self::BrokenTemplate => (None, "helm rollback".to_owned()),
+            Self::LostRole => (None, "RoleBinding".to_owned()),
             Self::BrokenPod(pod) | Self::DeletedClaim(pod) => {
                 (Some(pod), format!("`kubectl delete pod {}`", pod_name(pod)))
             }
@@ -47,7 +50,8 @@ impl ReleaseRun<'_> {
         let is_led = self.cluster.leader().is_some();
         let is_gone = |host: &usize| self.operator.gone_hosts.contains(host);
         let mut found = Vec::from_iter(
-            (kube.broken[kube.template] && kube.replicas > 0).then_some(Obstacle::BrokenTemplate),
+            (kube.templates[kube.template].flaw.is_some() && kube.replicas > 0)
+                .then_some(Obstacle::BrokenTemplate),
         );
         for node in 0..PODS {
             let is_wanted = node < kube.replicas;
@@ -62,13 +66,26 @@ impl ReleaseRun<'_> {
                 found.push(Obstacle::DeletedClaim(node));
             } else if kube.claims[node].host.as_ref().is_some_and(is_gone) {
                 found.push(Obstacle::DeadVolume(node));
-            } else if kube.broken[pod.template] && pod.template != kube.template && !is_led {
+            } else if kube.flaw_of(node).is_some() && pod.template != kube.template && !is_led {
                 found.push(Obstacle::BrokenPod(node));
             }
         }
         // The Job tries a template on one pod first, so another obstacle may hold it up.
         if kube.job.is_some() && found.iter().all(|obstacle| matches!(obstacle, Obstacle::BrokenPod(_))) {
             found.clear();
+        }
+        let could_steer = |node: &usize| {
+            let is_voter = self.cluster.invariants.is_voter(self.cluster.machines[*node].id);
+            !kube.lacks_role(*node) && kube.flaw_of(*node).is_none() && is_voter && !self.is_doomed(*node)
+        };
+        let is_whole = (0..PODS).all(|node| {
+            kube.pods[node].as_ref().map(SimPod::is_ready) == (node < kube.replicas).then_some(true)
+        });
+        let has_way = is_led
+            && found.is_empty()
+            && ((0..kube.replicas).any(|node| could_steer(&node)) || (kube.job.is_some() && is_whole));
+        if (0..PODS).any(|node| kube.lacks_role(node)) && !has_way {
+            found.push(Obstacle::LostRole);
         }
         if !is_led && kube.replicas > 0 {
             found.extend(
@@ -121,7 +138,7 @@ impl ReleaseRun<'_> {
             Obstacle::BrokenTemplate => {
                 // Helm 3 applies the recorded count too, which may be lower.
                 let replicas = coin.then_some(1 + self.random.index(kube.replicas.max(1)));
-                self.perform(Operation::Upgrade { is_broken: false, replicas });
+                self.perform(Operation::Upgrade { flaw: None, replicas });
                 "template corrected"
             }
             Obstacle::BrokenPod(pod) | Obstacle::DeletedClaim(pod) => {
@@ -140,6 +157,10 @@ impl ReleaseRun<'_> {
                 kube.claims[pod].is_deleted = true;
                 kube.delete(now, pod);
                 "claim deleted"
+            }
+            Obstacle::LostRole => {
+                kube.binds_all_accounts = true;
+                "role restored"
             }
             Obstacle::Quota(_) => {
                 kube.quota = PODS;

@@ -8,7 +8,7 @@ use kuberaft_core::internal::RolloutRepair;
 use super::ReleaseRun;
 use crate::random::Random;
 use crate::sim::cluster::Cluster;
-use crate::sim::kubernetes::{ControlPlane, HOSTS, PODS};
+use crate::sim::kubernetes::{ControlPlane, HOSTS, PODS, SimTemplate, TemplateFlaw};
 use crate::types::Instant;
 
 /// The operator takes a volume away only once a lower count can no longer be acted on. No controller can close that race.
@@ -19,9 +19,13 @@ pub(super) const COUNT_SETTLES: Duration = Duration::from_secs(3);
 pub(super) enum Operation {
     Scale(usize),
     Upgrade {
-        is_broken: bool,
+        flaw: Option<TemplateFlaw>,
         replicas: Option<usize>,
     },
+    /// An upgrade that takes the role from the running pods.
+    NewAccount,
+    /// So many of the first pods keep their template, for so many seconds.
+    Partition(u32, u64),
     /// To the Helm revision that is so many steps back, with the count that it has recorded.
     Rollback(usize),
     DeletePod(usize),
@@ -32,6 +36,8 @@ pub(super) enum Operation {
     Drain(usize, u64),
     /// The same, or for good.
     PowerOff(usize, Option<u64>),
+    /// That of this pod, for so many seconds.
+    StopKubelet(usize, u64),
     StopApiServer(u64),
     /// No pod may be added to those that there are.
     Quota,
@@ -41,6 +47,8 @@ pub(super) enum Operation {
     EvictFrom(usize),
     Uncordon(usize),
     PowerOn(usize),
+    StartKubelet(usize),
+    LiftPartition,
 }
 
 pub(super) struct Operator {
@@ -67,6 +75,11 @@ impl Operator {
         }
     }
 
+    /// Returns whether only one revision has had this template, so that it is no rollback's.
+    pub(super) fn is_new(&self, template: usize) -> bool {
+        self.revisions.iter().filter(|(_, other)| *other == template).count() == 1
+    }
+
     pub(super) fn is_done(&self) -> bool {
         self.agenda.is_empty()
     }
@@ -89,10 +102,10 @@ fn draw_operation(random: &mut Random) -> Operation {
     let pod = if random.chance(400) { 0 } else { random.index(PODS) };
     let replicas = random.pick(&[0, 1, 1, 1, 2, 2, 3, 3, 3, 4, 5, 5]);
     let seconds = random.between(2, 30);
-    match random.below(20) {
+    match random.below(25) {
         0..=5 => Operation::Scale(replicas),
         6..=8 => Operation::Upgrade {
-            is_broken: random.chance(600),
+            flaw: random.chance(600).then_some(TemplateFlaw::MissingImage),
             replicas: random.chance(300).then_some(replicas),
         },
         9 | 10 => Operation::Rollback(1 + random.index(2)),
@@ -102,6 +115,10 @@ fn draw_operation(random: &mut Random) -> Operation {
         15 => Operation::Drain(pod, seconds),
         16 => Operation::PowerOff(pod, random.chance(400).then_some(seconds)),
         17 | 18 => Operation::StopApiServer(seconds.min(12)),
+        19 | 20 => Operation::Upgrade { flaw: Some(TemplateFlaw::CrashesAfter(2 * seconds)), replicas: None },
+        21 => Operation::NewAccount,
+        22 => Operation::StopKubelet(pod, 3 * seconds),
+        23 => Operation::Partition(random.pick(&[1, 2, 4]), 2 * seconds),
         _ => Operation::Quota,
     }
 }
@@ -140,16 +157,23 @@ impl ReleaseRun<'_> {
         let host_of = |kube: &ControlPlane, pod: usize| kube.pods[pod % replicas].as_ref()?.host;
         match operation {
             Operation::Scale(replicas) => self.scale(replicas),
-            Operation::Upgrade { is_broken, replicas } => {
-                kube.broken.push(is_broken);
-                let (replicas, template) = (replicas.unwrap_or(kube.replicas), kube.broken.len() - 1);
-                self.apply_revision(replicas, template);
+            Operation::Upgrade { flaw, replicas } => {
+                let template = SimTemplate { flaw, ..kube.templates[kube.template] };
+                self.upgrade(template, replicas);
             }
-            Operation::Rollback(steps) => {
-                let revisions = &self.operator.revisions;
-                let (replicas, template) = revisions[revisions.len().saturating_sub(1 + steps)];
-                self.apply_revision(replicas, template);
+            Operation::NewAccount => {
+                let account = kube.templates.len();
+                self.upgrade(SimTemplate { flaw: None, account }, None);
             }
+            Operation::Partition(partition, seconds) => {
+                kube.staging.partition = partition;
+                self.plan(seconds, Operation::LiftPartition);
+            }
+            Operation::LiftPartition => {
+                kube.staging.partition = 0;
+                kube.job = Some(RolloutRepair::default());
+            }
+            Operation::Rollback(steps) => self.roll_back(steps),
             Operation::DeletePod(pod) => kube.delete(now, pod % replicas),
             Operation::DeleteAllPods => (0..PODS).for_each(|pod| kube.delete(now, pod)),
             Operation::ReplaceVolume(pod, pause) => self.replace_volume(pod % replicas, pause),
@@ -160,14 +184,7 @@ impl ReleaseRun<'_> {
                 self.plan(0, Operation::EvictFrom(host));
                 self.plan(seconds, Operation::Uncordon(host));
             }
-            Operation::EvictFrom(host) if kube.hosts[host].is_cordoned => {
-                let there: Vec<_> = (0..PODS)
-                    .filter(|pod| kube.pods[*pod].as_ref().is_some_and(|pod| pod.host == Some(host)))
-                    .collect();
-                if !there.into_iter().all(|pod| kube.evict(now, pod)) {
-                    self.plan(5, operation);
-                }
-            }
+            Operation::EvictFrom(host) if kube.hosts[host].is_cordoned => self.evict_from(host),
             Operation::Uncordon(host) => kube.hosts[host].is_cordoned = false,
             Operation::PowerOff(pod, seconds) => {
                 if let Some(host) = host_of(kube, pod).filter(|host| kube.hosts[*host].off_since.is_none()) {
@@ -175,6 +192,12 @@ impl ReleaseRun<'_> {
                 }
             }
             Operation::PowerOn(host) => kube.hosts[host].off_since = None,
+            Operation::StopKubelet(pod, seconds) => {
+                let Some(host) = host_of(kube, pod) else { return };
+                kube.hosts[host].kubelet_stopped_since.get_or_insert(now);
+                self.plan(seconds, Operation::StartKubelet(host));
+            }
+            Operation::StartKubelet(host) => kube.hosts[host].kubelet_stopped_since = None,
             Operation::StopApiServer(seconds) => {
                 kube.stop_api_server(now.after(Duration::from_secs(seconds)));
             }
@@ -196,6 +219,31 @@ impl ReleaseRun<'_> {
         if replicas > 0 {
             self.operator.awake_replicas = kube.replicas;
         }
+    }
+
+    fn evict_from(&mut self, host: usize) {
+        let (now, kube) = (self.cluster.now(), self.cluster.kube_mut());
+        let there: Vec<_> = (0..PODS)
+            .filter(|pod| kube.pods[*pod].as_ref().is_some_and(|pod| pod.host == Some(host)))
+            .collect();
+        if !there.into_iter().all(|pod| kube.evict(now, pod)) {
+            self.plan(5, Operation::EvictFrom(host));
+        }
+    }
+
+    fn upgrade(&mut self, template: SimTemplate, replicas: Option<usize>) {
+        let kube = self.cluster.kube_mut();
+        kube.templates.push(template);
+        let (replicas, template) = (replicas.unwrap_or(kube.replicas), kube.templates.len() - 1);
+        self.apply_revision(replicas, template);
+    }
+
+    fn roll_back(&mut self, steps: usize) {
+        let revision = self.operator.revisions.len().saturating_sub(1 + steps);
+        let (replicas, template) = self.operator.revisions[revision];
+        self.apply_revision(replicas, template);
+        // The first revision was rendered as an install.
+        self.cluster.kube_mut().job.take_if(|_| revision == 0);
     }
 
     fn apply_revision(&mut self, replicas: usize, template: usize) {

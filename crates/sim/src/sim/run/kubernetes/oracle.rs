@@ -5,6 +5,8 @@
 //! | the data stays | a quorum of the voters has volumes that are neither being deleted nor on a node that is gone |
 //! | no step costs the quorum | no eviction takes it from three or more voters, and no surplus pod that it needs exits by itself |
 //! | the Service has an endpoint | while there is a quorum |
+//! | the leader's Service has one | while another voter's pod is ready |
+//! | a rollout keeps its pace | it stays above the partition, and a template that crashes within `minReadySeconds` displaces one sound pod |
 //! | elections have a cause | each operation explains only a few |
 //! | the release reaches its wishes | and stays there, once they stop changing and nothing needs a person |
 //! | an Event names the way out | if something does, a member that runs names the pod and the command |
@@ -16,7 +18,7 @@ use super::obstacles::Obstacle;
 use super::operator::{COUNT_SETTLES, Operation};
 use crate::sim::cluster::Cluster;
 use crate::sim::invariants::{Broken, CheckResult};
-use crate::sim::kubernetes::{Deed, NODE_TOLERATION, PODS, SimPod, pod_name};
+use crate::sim::kubernetes::{Deed, NODE_TOLERATION, PODS, SimPod, TemplateFlaw, pod_name};
 use crate::sim::run::sick::demand;
 use crate::types::Instant;
 
@@ -27,6 +29,8 @@ const QUORUM: &str = "no step costs the quorum";
 const REACTION: Duration = Duration::from_secs(2);
 /// An election, a probe and the kubelet's report.
 const ENDPOINT_GAP_MAX: Duration = Duration::from_secs(8);
+/// The leader's next look, its patience with an unready pod, and another look.
+const LEADER_GAP_MAX: Duration = Duration::from_secs(35);
 /// From the creation of one pod to the next. It allows for a slow start, and for the Job's wait for an election.
 const STEP_TIME_MAX: Duration = Duration::from_secs(45);
 /// A dead node has to be noticed first, and each new leader begins to count anew.
@@ -42,9 +46,14 @@ pub(super) struct ReleaseWatch {
     wanted_at: [Instant; PODS],
     /// When the Service last had an endpoint, or did not have to.
     served_at: Instant,
+    /// The same for the leader's Service.
+    leader_served_at: Instant,
+    /// When each pod was last not below the partition.
+    unheld_at: [Instant; PODS],
     /// What stood in the way and how many pods had been created, and since when that has been so.
     stage: (Vec<Obstacle>, u64),
     stage_since: Instant,
+    allowance: Duration,
     /// How long the operator takes to read the Events this time.
     delay: Duration,
     settled_since: Option<Instant>,
@@ -62,13 +71,19 @@ impl ReleaseRun<'_> {
             | Operation::Scale(_)
             | Operation::Upgrade { .. }
             | Operation::Rollback(_) => all_stop,
+            // Denied members may pass the leadership to one that does not know of its own denial yet.
+            Operation::NewAccount => all_stop + 2,
             // One to replace a leader, and one more if the quorum is lost until the pod returns.
             Operation::DeletePod(_)
             | Operation::ReplaceVolume(..)
             | Operation::Drain(..)
+            | Operation::StopKubelet(..)
             | Operation::PowerOff(..) => 2,
             Operation::StopApiServer(_)
             | Operation::Quota
+            | Operation::Partition(..)
+            | Operation::LiftPartition
+            | Operation::StartKubelet(_)
             | Operation::DeletePodOfClaim(_)
             | Operation::EvictFrom(_)
             | Operation::Uncordon(_)
@@ -88,8 +103,14 @@ impl ReleaseRun<'_> {
     pub(super) fn check_safety(&mut self) -> CheckResult {
         self.check_elections()?;
         for deed in std::mem::take(&mut self.cluster.kube_mut().deeds) {
+            match deed {
+                Deed::Crashed(node) => self.allow_elections(Operation::DeletePod(node)),
+                Deed::Replaced(node) => self.check_pace(node)?,
+                Deed::Exited(..) => {}
+            }
             self.check_deed(deed)?;
         }
+        self.check_leader_service()?;
         let (now, cluster) = (self.cluster.now(), &*self.cluster);
         let kube = cluster.kube();
         let mut has_server = false;
@@ -98,11 +119,16 @@ impl ReleaseRun<'_> {
             if !is_surplus {
                 self.watch.wanted_at[node] = now;
             }
+            if node >= kube.staging.partition as usize {
+                self.watch.unheld_at[node] = now;
+            }
             if cluster.is_running(node)
                 && (is_surplus || kube.pods[node].as_ref().is_some_and(|pod| pod.deleted_at.is_none()))
             {
                 self.watch.staying_at[node] = now;
-                has_server |= cluster.invariants.is_voter(cluster.machines[node].id);
+                let host = kube.pods[node].as_ref().and_then(|pod| pod.host);
+                let is_probed = host.is_some_and(|host| kube.hosts[host].kubelet_stopped_since.is_none());
+                has_server |= is_probed && cluster.invariants.is_voter(cluster.machines[node].id);
             }
         }
         let has_quorum = || {
@@ -125,14 +151,76 @@ impl ReleaseRun<'_> {
         demand(is_kept, "the data stays", || "the voters have no quorum of volumes that last".to_owned())
     }
 
+    fn check_leader_service(&mut self) -> CheckResult {
+        let (now, cluster) = (self.cluster.now(), &*self.cluster);
+        let kube = cluster.kube();
+        let could_serve = |node: usize| {
+            let is_voter = cluster.is_running(node) && cluster.invariants.is_voter(cluster.machines[node].id);
+            is_voter && !kube.lacks_role(node) && kube.pods[node].as_ref().is_some_and(SimPod::is_ready)
+        };
+        let is_empty = |leader: usize| {
+            !kube.lacks_role(leader) && !kube.pods[leader].as_ref().is_some_and(SimPod::is_serving)
+        };
+        if !(kube.is_up(now) && cluster.leader().is_some_and(is_empty) && (0..kube.replicas).any(could_serve))
+        {
+            self.watch.leader_served_at = now;
+        }
+        let gap = now.since(self.watch.leader_served_at);
+        demand(gap <= LEADER_GAP_MAX, "the leader's Service has an endpoint", || {
+            format!("it has had none for {gap:?}")
+        })
+    }
+
+    fn check_pace(&self, node: usize) -> CheckResult {
+        const PACE: &str = "a rollout keeps its pace";
+        let (now, kube) = (self.cluster.now(), self.cluster.kube());
+        if !self.operator.is_new(kube.template) || now.since(self.operator.scaled_at) < COUNT_SETTLES {
+            return Ok(());
+        }
+        demand(now.since(self.watch.unheld_at[node]) <= REACTION, PACE, || {
+            format!("{} is below the partition", pod_name(node))
+        })?;
+        let Some(TemplateFlaw::CrashesAfter(seconds)) = kube.templates[kube.template].flaw else {
+            return Ok(());
+        };
+        let is_sound = self.cluster.is_running(node)
+            && kube.flaw_of(node).is_none()
+            && kube.pods[node].as_ref().is_some_and(|pod| pod.history.exits < 2);
+        let is_tried = kube.pods[..kube.replicas]
+            .iter()
+            .flatten()
+            .any(|pod| pod.template == kube.template && pod.is_ready());
+        demand(!(is_sound && is_tried && seconds < kube.staging.min_ready.as_secs()), PACE, || {
+            format!("{} is the second to get a template that crashes", pod_name(node))
+        })
+    }
+
+    /// Returns for how long the manual lets the next step wait: for `minReadySeconds`, the kubelet's back-off, a pod that has restarted,
+    /// and a stopping pod that may not ask why.
+    fn allowance(&self) -> Duration {
+        let kube = self.cluster.kube();
+        let of_pod = |(node, pod): (usize, &Option<SimPod>)| {
+            let history = pod.as_ref()?.history;
+            let life = match kube.flaw_of(node) {
+                Some(TemplateFlaw::CrashesAfter(seconds)) => Duration::from_secs(seconds),
+                _ => history.last_run,
+            };
+            let probation = if life.is_zero() { life } else { (2 * life).max(Duration::from_secs(30)) };
+            let grace = if kube.lacks_role(node) { kube.grace } else { Duration::ZERO };
+            Some(history.backs_off_until.since(self.watch.stage_since) + probation + grace)
+        };
+        kube.staging.min_ready + kube.pods.iter().enumerate().filter_map(of_pod).max().unwrap_or_default()
+    }
+
     fn check_deed(&self, deed: Deed) -> CheckResult {
         let (now, cluster) = (self.cluster.now(), &*self.cluster);
         let Some(configuration) = cluster.invariants.committed_configuration() else { return Ok(()) };
-        let (Deed::Replaced(node) | Deed::Exited(node, _)) = deed;
+        let (Deed::Replaced(node) | Deed::Exited(node, _) | Deed::Crashed(node)) = deed;
         if !cluster.is_running(node) || !configuration.is_voter(cluster.machines[node].id) {
             return Ok(());
         }
         match deed {
+            Deed::Crashed(_) => Ok(()),
             Deed::Replaced(_) => {
                 let stays = |id| {
                     let other = Cluster::index_of(id);
@@ -164,15 +252,19 @@ impl ReleaseRun<'_> {
         if is_new || !self.cluster.kube().is_up(now) {
             self.watch.stage = stage;
             self.watch.stage_since = now;
+            self.watch.allowance = Duration::ZERO;
             self.watch.delay = Duration::from_secs(self.random.pick(&[0, 0, 0, 35]));
         }
+        self.watch.allowance = self.watch.allowance.max(self.allowance());
         let lasted = now.since(self.watch.stage_since);
         if !self.watch.stage.0.is_empty() {
             return self.follow_advice(lasted).map(|()| false);
         }
         if now.since(self.operator.scaled_at) < COUNT_SETTLES || !self.is_settled() {
             demand(self.watch.settled_since.is_none(), WISHES, || "it does not stay there".to_owned())?;
-            demand(lasted <= STEP_TIME_MAX, WISHES, || format!("it has made no progress for {lasted:?}"))?;
+            demand(lasted <= STEP_TIME_MAX + self.watch.allowance, WISHES, || {
+                format!("it has made no progress for {lasted:?}")
+            })?;
             return Ok(false);
         }
         if self.cluster.kube().replicas == 0 {
@@ -210,9 +302,11 @@ impl ReleaseRun<'_> {
         } else {
             ADVICE_TIME_MAX
         };
-        demand(next.is_some() || !could_tell || lasted <= limit, "an Event names the way out", || {
-            format!("none has named any of {obstacles:?} for {lasted:?}")
-        })?;
+        demand(
+            next.is_some() || !could_tell || lasted <= limit + self.watch.allowance,
+            "an Event names the way out",
+            || format!("none has named any of {obstacles:?} for {lasted:?}"),
+        )?;
         if let Some(obstacle) = next.copied().filter(|_| lasted >= self.watch.delay) {
             self.remove(obstacle);
         }

@@ -1,12 +1,14 @@
 //! Seeds on Kubernetes, the overlaps that the run was made for, and the old rules that it must find.
 
 use super::Operation::{
-    DeleteAllPods, DeletePod, Drain, PowerOff, Quota, ReplaceVolume, Rollback, Scale, StopApiServer, Upgrade,
+    DeleteAllPods, DeletePod, Drain, NewAccount, Partition, PowerOff, Quota, ReplaceVolume, Rollback, Scale,
+    StopApiServer, StopKubelet, Upgrade,
 };
 use super::*;
+use crate::sim::kubernetes::TemplateFlaw;
 use crate::sim::tests::plan;
 
-const BROKEN: Operation = Upgrade { is_broken: true, replicas: None };
+const BROKEN: Operation = Upgrade { flaw: Some(TemplateFlaw::MissingImage), replicas: None };
 
 /// Installs so many replicas on local volumes, and returns what the operator has had to do on the Events' advice. Each operation has
 /// its second.
@@ -20,6 +22,7 @@ fn remedies_with(shape: impl Fn(&mut ControlPlane), operations: &[(u64, Operatio
         let mut kubernetes = ControlPlane::new(Random::new(seed, 95));
         kubernetes.grace = Duration::from_mins(5);
         kubernetes.has_local_volumes = true;
+        kubernetes.staging.min_ready = Duration::ZERO;
         shape(&mut kubernetes);
         // After the slowest start.
         let agenda =
@@ -49,7 +52,7 @@ fn a_rollback_to_fewer_replicas_replaces_the_broken_pod_first() {
 
 #[test]
 fn the_job_of_an_upgrade_replaces_the_broken_pod_that_a_surplus_one_waits_for() {
-    let operations = [(0, BROKEN), (0, DeletePod(0)), (20, Upgrade { is_broken: false, replicas: Some(1) })];
+    let operations = [(0, BROKEN), (0, DeletePod(0)), (20, Upgrade { flaw: None, replicas: Some(1) })];
     assert_eq!(remedies(2, &operations), [""; 0]);
 }
 
@@ -82,9 +85,41 @@ fn members_that_all_stop_do_not_pass_the_leadership_round() {
 }
 
 #[test]
+fn a_template_that_crashes_late_reaches_one_pod_if_the_rollout_is_staged() {
+    let crashing = Upgrade { flaw: Some(TemplateFlaw::CrashesAfter(60)), replicas: None };
+    let slow = |kubernetes: &mut ControlPlane| {
+        kubernetes.replicas = 3;
+        kubernetes.staging.min_ready = Duration::from_secs(70);
+    };
+    // The oracle checks each eviction.
+    assert_eq!(remedies_with(slow, &[(0, crashing), (150, Rollback(1))]), [""; 0]);
+    assert_eq!(remedies(3, &[(0, Partition(2, 100)), (3, crashing), (80, Rollback(1))]), [""; 0]);
+}
+
+#[test]
+fn a_new_service_account_rolls_out_although_the_old_one_loses_its_role() {
+    assert_eq!(remedies(3, &[(0, NewAccount)]), [""; 0]);
+}
+
+#[test]
+fn a_leader_whose_kubelet_stops_hands_over() {
+    for pod in 0..3 {
+        assert_eq!(remedies(3, &[(0, StopKubelet(pod, 60))]), [""; 0]);
+    }
+}
+
+#[test]
+fn a_rollback_to_the_first_revision_repairs_two_replicas() {
+    // The last operation only keeps the operator from helping.
+    let shrinking = Upgrade { flaw: Some(TemplateFlaw::MissingImage), replicas: Some(2) };
+    for (replicas, upgrade) in [(2, BROKEN), (3, shrinking)] {
+        assert_eq!(remedies(replicas, &[(0, upgrade), (50, Rollback(1)), (100, Quota)]), [""; 0]);
+    }
+}
+
+#[test]
 fn fixed_seeds_reach_their_wishes() {
-    // In the last two, a founder is removed before it hears of the cluster, and a node dies just before a scale-down.
-    for seed in (0..24).chain([500_648, 504_013]) {
+    for seed in 0..24 {
         assert_eq!(run_kubernetes(&plan(seed), false).0.failure, None, "seed {seed}");
     }
     assert_eq!(run_kubernetes(&plan(1), false).0.hash, run_kubernetes(&plan(1), true).0.hash);

@@ -1,5 +1,7 @@
 //! Single decisions about a StatefulSet. The simulator tries how they combine.
 
+mod changes;
+
 use std::sync::Arc;
 
 use super::*;
@@ -49,6 +51,7 @@ impl Release {
                 workload,
                 members_max: 9,
                 pods: (0..voters).map(pod).collect(),
+                ..ReleaseView::default()
             },
             replica: ReplicaFacts {
                 leader: Some(NodeId(0)),
@@ -96,7 +99,7 @@ impl Release {
     }
 
     fn look(&mut self, second: u64) -> Course {
-        self.steering.should_look(at(second), &self.replica);
+        self.steering.should_look(at(second), &self.replica, &self.state);
         self.steering.decide(at(second), &self.view, &self.replica, &self.state)
     }
 
@@ -104,7 +107,9 @@ impl Release {
         match self.look(second).step {
             ReleaseStep::Remove { change, .. } => format!("remove {}", change.remove.len()),
             ReleaseStep::Replace { pod, .. } => format!("replace {pod}"),
-            ReleaseStep::ScaleDownWaits(why) | ReleaseStep::RolloutWaits(why) => why,
+            ReleaseStep::ScaleDownWaits(why)
+            | ReleaseStep::RolloutWaits(why)
+            | ReleaseStep::RolloutHeld(why) => why,
             ReleaseStep::Verify { .. } => "verify".into(),
             step => format!("{step:?}"),
         }
@@ -276,17 +281,14 @@ fn exit_of(pod: &str, can_be_spared: bool, fates: &[PodFate]) -> Option<u64> {
 
 #[test]
 fn a_stopping_pod_takes_no_answer_for_an_answer() {
-    use PodFate::{Denied, Stays, Surplus, Unanswered};
+    use PodFate::{Stays, Surplus, Unanswered};
     assert_eq!(exit_of("kv-1", false, &[Stays, Unanswered]), Some(2));
     assert_eq!(exit_of("kv-1", true, &[Surplus, Unanswered]), None);
-    assert_eq!(exit_of("kv-1", true, &[Surplus, Unanswered, Denied, Denied, Surplus]), None);
+    assert_eq!(exit_of("kv-1", true, &[Surplus, Unanswered, Surplus]), None);
     // Without any answer, only a pod that the quorum may need waits.
     assert_eq!(exit_of("kv-1", false, &[Unanswered]), None);
     assert_eq!(exit_of("kv-1", true, &[Unanswered]), Some(5));
     assert_eq!(exit_of("kv-0", false, &[Unanswered]), Some(2));
-    // An uninstallation takes the role away.
-    assert_eq!(exit_of("kv-1", false, &[Denied]), Some(2));
-    assert_eq!(exit_of("kv-1", false, &[Surplus, Denied]), Some(16));
 }
 
 #[test]
