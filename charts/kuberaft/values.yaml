@@ -1,553 +1,566 @@
+# The comment after each value says what changing it does to a running release (docs/changing-values.md):
+#   at once   it takes effect without restarting a member
+#   rollout   the members' pods are replaced one at a time
+#   steps     it needs the steps on that page
+#   fixed     it cannot change
+
 # Number of members at the first install. While this value is unchanged, the live count takes precedence, so `helm
 # upgrade` does not undo `kubectl scale`. 3 tolerates the loss of one member, 5 of two. null leaves the count to others,
 # such as an autoscaler or `kubectl scale` under GitOps; a new StatefulSet then starts with one member
-replicaCount: 3
+replicaCount: 3  # at once
 
 global:
   # Registry for all images, as set by a parent chart; image.registry takes precedence
-  imageRegistry: ""
+  imageRegistry: ""  # rollout
   # Added to imagePullSecrets. Other global values are ignored
-  imagePullSecrets: []
+  imagePullSecrets: []  # rollout
 
 image:
   # Image repository
-  repository: ghcr.io/kuberaft/kuberaft
+  repository: ghcr.io/kuberaft/kuberaft  # rollout
   # Overrides the registry in image.repository
-  registry: ""
+  registry: ""  # rollout
   # Image tag; defaults to the chart's appVersion
-  tag: ""
+  tag: ""  # rollout
   # Image digest (sha256:…); overrides the tag
-  digest: ""
-  pullPolicy: IfNotPresent
+  digest: ""  # rollout
+  pullPolicy: IfNotPresent  # rollout
 # Image pull secrets, as names or as in a pod spec
-imagePullSecrets: []
+imagePullSecrets: []  # rollout
 
 # Overrides the chart name in resource names
-nameOverride: ""
+nameOverride: ""  # fixed
 # Overrides the full resource name
-fullnameOverride: ""
+fullnameOverride: ""  # fixed
 
 # Maximum number of members; replicas beyond it do not join the cluster
-maxMembers: 9
+maxMembers: 9  # rollout
 
-# Preferred `topology.kubernetes.io/zone` for the leader. Changing it does not restart pods
-leaderZone: ""
+# Preferred `topology.kubernetes.io/zone` for the leader
+leaderZone: ""  # at once
 
 upgrade:
   # How long a rollback stays possible after the last member was upgraded: a duration (0s finalizes at once), or manual
   # to wait for `kuberaft member finalize-upgrade`; defaults to 24h
-  finalizeAfter: ""
+  finalizeAfter: ""  # rollout
+  # How long each updated pod must stay ready before the next one is replaced
+  minReadySeconds: 0  # at once
+  # Update only the pods with this ordinal or a higher one. With three members, 2 tries a change on one
+  partition: 0  # at once
 
 # Settings of `kuberaft serve` as environment variables, for example KUBERAFT_ELECTION_TIMEOUT: 1s. They override the
 # chart's own
-config: {}
+config: {}  # rollout
 # Extra environment variables, as in a container's `env`
-extraEnv: []
+extraEnv: []  # rollout
 # Extra environment variables from Secrets and ConfigMaps, as in a container's `envFrom`
-extraEnvFrom: []
+extraEnvFrom: []  # rollout
 
 # Extra volumes, mounts and containers for the member pods, as in a pod spec
-extraVolumes: []
-extraVolumeMounts: []
-extraContainers: []
+extraVolumes: []  # rollout
+extraVolumeMounts: []  # rollout
+extraContainers: []  # rollout
 # Extra init containers; they run before the one that restores a backup
-initContainers: []
+initContainers: []  # rollout
 # Extra objects to deploy with the release, rendered as templates
-extraObjects: []
+extraObjects: []  # at once
 # Labels for all objects and pods, except the members' claims; values may be templates. On a pod, the chart's own labels and
 # podLabels take precedence
-commonLabels: {}
-statefulSetAnnotations: {}
+commonLabels: {}  # rollout
+statefulSetAnnotations: {}  # at once
 
 ports:
   # Client port (HTTP)
-  client: 7001
+  client: 7001  # rollout
   # Peer port (gRPC)
-  peer: 7000
+  peer: 7000  # steps
   # Health and metrics port
-  ops: 7002
+  ops: 7002  # rollout
   # Second client port, where etcd clients expect it; serves the same APIs as ports.client
-  etcd: 2379
+  etcd: 2379  # rollout
 
 # Extra host names that HTTP clients use for the client and ops ports, such as Ingress hosts. This release's Service
 # names, IP addresses and the certificate's names are always allowed (docs/security.md)
-allowedHosts: []
+allowedHosts: []  # rollout
 # Who may change membership, transfer leadership, take backups and compact: loopback (commands in the pods, `--kube` and
 # this release's jobs) or network (anyone who can reach the client port). With authentication enabled, only root may
-adminAccess: loopback
+adminAccess: loopback  # rollout
 
 auth:
   # true requires an authorized user for every request (docs/access.md), false disables authentication, and null leaves
   # it to `kuberaft auth enable` and `kuberaft auth disable`
-  enabled: null
+  enabled: null  # rollout
   # Roles, each with a name and permissions, for example {name: app, permissions: [{prefix: /app/, access: readwrite}]}
-  roles: []
+  roles: []  # at once
   # Users, each with a name, roles and, unless it uses a client certificate, passwordSecret: {name: SECRET, key:
   # password}
-  users: []
+  users: []  # at once
   # Service accounts, each with a name, roles and a namespace, which defaults to the release's
-  serviceAccounts: []
+  serviceAccounts: []  # at once
   # Quotas, each with a name, a prefix, and maxBytes, maxKeys or both
-  quotas: []
+  quotas: []  # at once
   # Audience of projected service account tokens; defaults to <full name>.<namespace>. While the values declare no
   # access, null keeps the release's current audience
-  audience: null
+  audience: null  # rollout
   # Also validate each token with the API server. This detects deleted pods, but fails while the API server is
   # unavailable. Off by default; while the values declare no access, null keeps the release's current setting
-  tokenReview: null
+  tokenReview: null  # rollout
   # Level of the audit log on standard output: admin, writes or all; empty disables it
-  audit: ""
+  audit: ""  # rollout
   # Secret with the username and password of a user with the root role, for backups and `helm test`. Required only if
   # members use certificates instead of a shared secret (tls.peer.mode)
-  adminSecretName: ""
+  adminSecretName: ""  # at once
 
 tls:
   # Enable TLS for clients (docs/tls.md). Peer TLS is independent of this; see tls.peer.mode
-  enabled: false
+  enabled: false  # rollout
   # Secret with tls.crt, tls.key and ca.crt, for both ports
-  secretName: ""
+  secretName: ""  # steps
   client:
     # Serve HTTPS on the client port
-    enabled: true
+    enabled: true  # rollout
     # Secret for the client port only
-    secretName: ""
+    secretName: ""  # rollout
     # Require client certificates signed by ca.crt
-    requireCertificate: false
+    requireCertificate: false  # rollout
   peer:
     # Peer TLS. auto: members derive their certificates from a secret that the first member stores in Secret
     # <name>-peer, or use the certificates from tls.secretName, tls.peer.secretName or tls.certManager.enabled if set.
     # certManager and secret: always use those certificates. off: no TLS, for tests only. Change this only while the
     # release is scaled to 0
-    mode: auto
+    mode: auto  # steps
     # Secret with tls.crt, tls.key and ca.crt for the peer port only
-    secretName: ""
+    secretName: ""  # steps
     # DNS name that every member's certificate must have; defaults to the headless Service's with cert-manager, and
     # otherwise to no required name
-    allowedName: ""
+    allowedName: ""  # steps
   selfSigned:
     # Generate a CA and the client port's certificate, and keep both across upgrades. Requires tls.enabled. Does not
     # work with Argo CD or `helm template`, which cannot read what the chart generated earlier
-    enabled: false
+    enabled: false  # rollout
     # Lifetime of the certificate
-    validDays: 825
+    validDays: 825  # at once
     # `helm upgrade` renews the certificate when fewer than this many days remain. It is not renewed between upgrades
-    renewBeforeDays: 550
+    renewBeforeDays: 550  # at once
     # Extra DNS names for the certificate, for example a load balancer's
-    dnsNames: []
-    clusterDomain: cluster.local
+    dnsNames: []  # at once
+    clusterDomain: cluster.local  # at once
   certManager:
     # Use cert-manager to issue and renew the certificates
-    enabled: false
+    enabled: false  # steps
     # Issuer, which must put ca.crt into the Secret (a CA, Vault or self-signed one, not ACME)
     issuerRef:
-      name: ""
-      kind: Issuer
-      group: cert-manager.io
+      name: ""  # steps
+      kind: Issuer  # steps
+      group: cert-manager.io  # steps
     # Written in the API server's normalized form, so that GitOps tools see no drift
-    duration: 2160h0m0s
-    renewBefore: 720h0m0s
+    duration: 2160h0m0s  # at once
+    renewBefore: 720h0m0s  # at once
     # Extra DNS names for the client port's certificate, for example a load balancer's
-    dnsNames: []
-    clusterDomain: cluster.local
+    dnsNames: []  # at once
+    clusterDomain: cluster.local  # at once
 
 persistence:
   # Use persistent volumes. If disabled, data is lost with the pod: for tests only
-  enabled: true
+  enabled: true  # steps
   # Size of each member's volume, which sets the default quota; changing it later requires a volume expansion (README)
-  size: 10Gi
+  size: 10Gi  # steps
   # Storage class; empty uses the cluster's default
-  storageClassName: ""
-  accessModes: [ReadWriteOnce]
-  annotations: {}
+  storageClassName: ""  # steps
+  accessModes: [ReadWriteOnce]  # steps
+  annotations: {}  # steps
 
 # Volumes are always retained on scale-down, and retained on uninstall unless whenDeleted is Delete
 persistentVolumeClaimRetentionPolicy:
-  whenDeleted: Retain
-  whenScaled: Retain
+  whenDeleted: Retain  # at once
+  whenScaled: Retain  # fixed
 
 # Resources of each member. The default CPU request suits a light load and fits any node; request two cores for production. The
 # CPU limit, or else the CPU request, also sets the default number of I/O threads
 resources:
   requests:
-    cpu: 100m
-    memory: 256Mi
+    cpu: 100m  # rollout
+    memory: 256Mi  # rollout
   limits:
-    memory: 1Gi
+    memory: 1Gi  # rollout
 
 # Maximum size of all keys and values, for example 4GiB; defaults to what fits the volume, at most 8GiB. Above it, puts
 # are rejected
-quotaBytes: ""
+quotaBytes: ""  # rollout
 # Maximum size of keys, leases and values below 512 bytes; defaults to a quarter of the memory limit, or more with a larger
 # `quotaBytes`
-memoryQuotaBytes: ""
+memoryQuotaBytes: ""  # rollout
 # Size of the cache for larger values; defaults to an eighth of the memory limit, at most 1GiB
-valueMemory: ""
+valueMemory: ""  # rollout
 # Maximum compares in a transaction, and operations in each branch, as etcd's --max-txn-ops: up to 16384; defaults to 128
-txnOpsMax: null
+txnOpsMax: null  # rollout
 # Maximum size of a key, up to 20KiB; defaults to 4KiB
-keyBytesMax: ""
+keyBytesMax: ""  # rollout
 # Accept keys as long as values, as etcd does. A URL of the HTTP API cannot name a key above 20KiB
-longKeys: false
+longKeys: false  # rollout
 # Maximum size of a value, as etcd's --max-request-bytes; defaults to 1536KiB. Raise `requestBytesMax` with it
-valueBytesMax: ""
+valueBytesMax: ""  # rollout
 # Maximum size of a request, up to 11MiB; defaults to 2MiB. Members do not start unless the largest key and value fit,
 # with 1KiB to spare
-requestBytesMax: ""
+requestBytesMax: ""  # rollout
 # Maximum concurrent streams per connection, as etcd's --max-concurrent-streams; defaults to 65536
-streamsMax: null
+streamsMax: null  # rollout
 
 # How long to keep serving after SIGTERM, while Services and load balancers remove the pod
-shutdownDelay: 5s
-terminationGracePeriodSeconds: 300
+shutdownDelay: 5s  # rollout
+terminationGracePeriodSeconds: 300  # rollout
 
 probes:
   # Checks that the process responds; never depends on a quorum
   startup:
-    periodSeconds: 2
-    failureThreshold: 150
+    periodSeconds: 2  # rollout
+    failureThreshold: 150  # rollout
   liveness:
-    periodSeconds: 10
-    timeoutSeconds: 5
-    failureThreshold: 6
+    periodSeconds: 10  # rollout
+    timeoutSeconds: 5  # rollout
+    failureThreshold: 6  # rollout
   # Checks that a leader is known and committed entries are applied; an election is too short to fail it
   readiness:
-    periodSeconds: 2
-    timeoutSeconds: 2
-    failureThreshold: 5
+    periodSeconds: 2  # rollout
+    timeoutSeconds: 2  # rollout
+    failureThreshold: 5  # rollout
 
-podAnnotations: {}
-podLabels: {}
+podAnnotations: {}  # rollout
+podLabels: {}  # rollout
 # Let the cluster assign user and group IDs, as OpenShift requires: true, false, or auto to detect it from the API
 # server
-openshift: auto
+openshift: auto  # rollout
 podSecurityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
+  runAsNonRoot: true  # rollout
+  runAsUser: 65532  # steps
+  runAsGroup: 65532  # rollout
+  fsGroup: 65532  # rollout
+  fsGroupChangePolicy: OnRootMismatch  # rollout
   seccompProfile:
-    type: RuntimeDefault
+    type: RuntimeDefault  # rollout
 securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false  # rollout
+  readOnlyRootFilesystem: true  # rollout
   capabilities:
-    drop: [ALL]
+    drop: [ALL]  # rollout
 
-nodeSelector: {}
-tolerations: []
+nodeSelector: {}  # rollout
+tolerations: []  # rollout
 # Overrides the default soft anti-affinity, which keeps members on different nodes
-affinity: {}
+affinity: {}  # rollout
 # Overrides the default soft spread across zones and nodes
-topologySpreadConstraints: []
+topologySpreadConstraints: []  # rollout
 # Require a node for each member and an even spread across zones, instead of preferring them. A pod stays Pending if that is
 # impossible, or if the nodes have no zone label
-strictSpread: false
+strictSpread: false  # rollout
 # Let the members list nodes, through a ClusterRole, so that they can tell when they all run in one of several zones
-readNodeZones: false
-priorityClassName: ""
+readNodeZones: false  # at once
+priorityClassName: ""  # rollout
 
 serviceAccount:
   # Create the service account
-  create: true
+  create: true  # rollout
   # Name of the service account; defaults to the full name
-  name: ""
-  annotations: {}
+  name: ""  # rollout
+  annotations: {}  # at once
 
 service:
   # Type of the client Service
-  type: ClusterIP
-  annotations: {}
-  labels: {}
+  type: ClusterIP  # at once
+  annotations: {}  # at once
+  labels: {}  # at once
   # IP family policy of all Services: SingleStack, PreferDualStack or RequireDualStack; empty uses the cluster's default
-  ipFamilyPolicy: ""
+  ipFamilyPolicy: ""  # at once
   # For example [IPv6, IPv4]
-  ipFamilies: []
+  ipFamilies: []  # steps
   # Fixed node ports for types NodePort and LoadBalancer; 0 assigns any
   nodePorts:
-    client: 0
-    etcd: 0
+    client: 0  # at once
+    etcd: 0  # at once
   # Cluster, or Local to preserve client source addresses
-  externalTrafficPolicy: ""
-  loadBalancerClass: ""
-  loadBalancerSourceRanges: []
+  externalTrafficPolicy: ""  # at once
+  loadBalancerClass: ""  # steps
+  loadBalancerSourceRanges: []  # at once
 leaderService:
   # Create a Service that routes only to the leader
-  enabled: true
-  annotations: {}
+  enabled: true  # rollout
+  annotations: {}  # at once
 
 ingress:
   # Create an Ingress that routes external HTTP clients to the client Service
-  enabled: false
-  className: ""
-  annotations: {}
+  enabled: false  # rollout
+  className: ""  # at once
+  annotations: {}  # at once
   # Host names, which are also allowed on the client port
-  hosts: []
+  hosts: []  # rollout
   # TLS settings, as in an Ingress spec
-  tls: []
+  tls: []  # at once
 httpRoute:
   # Create an HTTPRoute that routes to the client Service through a Gateway
-  enabled: false
+  enabled: false  # rollout
   # The Gateway to attach to, as in an HTTPRoute spec
-  parentRefs: []
-  hostnames: []
-  annotations: {}
+  parentRefs: []  # at once
+  hostnames: []  # rollout
+  annotations: {}  # at once
 
 podDisruptionBudget:
-  enabled: true
+  enabled: true  # at once
 
 networkPolicy:
   # Allow only this release's members to reach the peer port. Requires a network plugin that enforces policies
-  enabled: true
+  enabled: true  # at once
   # Sources allowed on the client port besides this release's jobs, as in a NetworkPolicy's `from`; empty allows all
-  clientFrom: []
+  clientFrom: []  # at once
   # Sources allowed on the ops port, such as Prometheus; kubelet probes are always allowed. Empty allows all
-  opsFrom: []
+  opsFrom: []  # at once
   # Sources allowed on the ports declared by extraContainers and by sidecars in initContainers; defaults to clientFrom
-  sidecarFrom: []
+  sidecarFrom: []  # at once
   # Open port 15008, through which Istio's ambient mode tunnels all ports, to the sources allowed on the client port
   # (docs/gitops.md)
-  istioAmbient: true
+  istioAmbient: true  # at once
 
 metrics:
   serviceMonitor:
     # Create a ServiceMonitor for the Prometheus operator
-    enabled: false
+    enabled: false  # at once
     # Scrape interval. The alerts adapt to it
-    interval: 15s
-    labels: {}
-    relabelings: []
-    metricRelabelings: []
+    interval: 15s  # at once
+    labels: {}  # at once
+    relabelings: []  # at once
+    metricRelabelings: []  # at once
   prometheusRule:
     # Create a PrometheusRule with alerts, each linked to a runbook
-    enabled: false
-    labels: {}
+    enabled: false  # at once
+    labels: {}  # at once
     # Names of alerts to exclude, for example [KuberaftEvenVoters]
-    excludeRules: []
+    excludeRules: []  # at once
     thresholds:
       # KuberaftLeaderChangesOften: changes in 15 minutes
-      leaderChanges: 4
+      leaderChanges: 4  # at once
       # KuberaftSlowFlush: 99th percentile of a flush
-      flushSeconds: 0.1
+      flushSeconds: 0.1  # at once
       # KuberaftSlowPeer: round-trip time to a member
-      peerSeconds: 0.1
+      peerSeconds: 0.1  # at once
       # KuberaftProposalsFailing: failed writes
-      failuresPerSecond: 1
+      failuresPerSecond: 1  # at once
       # KuberaftNearQuota, KuberaftNearMemoryQuota: fraction of the quota
-      quotaRatio: 0.8
+      quotaRatio: 0.8  # at once
       # KuberaftMemoryHigh: fraction of resources.limits.memory. The alert is omitted if there is no limit
-      memoryRatio: 0.85
+      memoryRatio: 0.85  # at once
       # KuberaftDiskLow: free space. Keep it above the members' reserve, which is 192 MiB by default
-      diskFreeMiB: 512
+      diskFreeMiB: 512  # at once
       # KuberaftCertificateExpiry: remaining lifetime
-      certificateDays: 7
+      certificateDays: 7  # at once
       # KuberaftArchiveStale: time since the archive was last up to date; at least twice archive.interval
-      archiveSeconds: 120
+      archiveSeconds: 120  # at once
       # KuberaftFollowLagging: time since a secondary last had all of its source's writes
-      followLagSeconds: 30
+      followLagSeconds: 30  # at once
     # Base URL of the runbooks
-    runbookUrl: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks
+    runbookUrl: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks  # at once
   dashboards:
     # Create Grafana dashboards as ConfigMaps for Grafana's sidecar
-    enabled: false
+    enabled: false  # at once
     labels:
-      grafana_dashboard: "1"
-    annotations: {}
+      grafana_dashboard: "1"  # at once
+    annotations: {}  # at once
 
 
 backup:
   # Create a CronJob that saves a snapshot to a dedicated volume or an object store
-  enabled: false
+  enabled: false  # at once
   # Schedule, in cron format
-  schedule: "17 2 * * *"
+  schedule: "17 2 * * *"  # at once
   # Time zone of the schedule, for example Europe/Berlin; defaults to that of the controller manager
-  timeZone: ""
+  timeZone: ""  # at once
   # Suspend the CronJob
-  suspend: false
+  suspend: false  # at once
   # Number of backups to keep. The oldest is deleted after a new one is verified, so leave room for one more
-  keep: 7
+  keep: 7  # at once
   # Also delete backups older than this, for example 720h; if empty, only `keep` applies
-  keepFor: ""
+  keepFor: ""  # at once
   objectStore:
     # Object store to use instead of a volume: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH
-    url: ""
+    url: ""  # at once
     # Secret with credentials as environment variables, such as AWS_ACCESS_KEY_ID; empty uses the pod's cloud identity
-    secretName: ""
+    secretName: ""  # at once
     # Extra environment variables, for example AWS_REGION, or AWS_ENDPOINT_URL for an S3-compatible store
-    env: {}
+    env: {}  # at once
   check:
     # Schedule of a second CronJob that verifies the newest stored backup in full; empty disables it
-    schedule: ""
+    schedule: ""  # at once
     resources:
       requests:
-        cpu: 50m
-        memory: 64Mi
+        cpu: 50m  # at once
+        memory: 64Mi  # at once
       limits:
-        memory: 1Gi
+        memory: 1Gi  # at once
   # Extra environment variables for the backup and check pods, as in a container's `env`
-  extraEnv: []
+  extraEnv: []  # at once
   # Extra volumes for these pods, for example with a private CA or a key file
-  extraVolumes: []
-  extraVolumeMounts: []
+  extraVolumes: []  # at once
+  extraVolumeMounts: []  # at once
   # Service account of these pods, for cloud workload identity; empty uses the namespace's default
-  serviceAccountName: ""
+  serviceAccountName: ""  # at once
   # Number of times to retry a failed backup
-  retries: 3
+  retries: 3  # at once
+  # Let the leader delete a run that cannot start once the values have changed, so that it does not block later ones. For
+  # that, the members may get and delete any Job of the namespace by its name
+  deleteStuckJobs: true  # at once
   persistence:
     # Existing volume claim to use; if empty, one is created, and kept when the release is uninstalled
-    existingClaim: ""
+    existingClaim: ""  # at once
     # If empty, an existing claim keeps its size, and a new one fits the retention at the full quota, up to 100Gi. Argo CD
     # and `helm template` cannot tell the two apart and get 10Gi, so set it there (docs/backup.md)
-    size: ""
+    size: ""  # at once
     # Storage class; empty uses the cluster's default
-    storageClassName: ""
-    accessModes: [ReadWriteOnce]
-    annotations: {}
+    storageClassName: ""  # steps
+    accessModes: [ReadWriteOnce]  # steps
+    annotations: {}  # at once
   resources:
     requests:
-      cpu: 50m
-      memory: 64Mi
+      cpu: 50m  # at once
+      memory: 64Mi  # at once
     limits:
-      memory: 256Mi
-  podAnnotations: {}
-  podLabels: {}
-  nodeSelector: {}
-  tolerations: []
-  affinity: {}
+      memory: 256Mi  # at once
+  podAnnotations: {}  # at once
+  podLabels: {}  # at once
+  nodeSelector: {}  # at once
+  tolerations: []  # at once
+  affinity: {}  # at once
 
 archive:
   # Create a Deployment that continuously copies the log and base backups to an object store or a volume, for
   # point-in-time restores
-  enabled: false
+  enabled: false  # rollout
   # Maximum interval between uploads, in ms, s or m; a disaster loses about this much
-  interval: 5s
+  interval: 5s  # at once
   # Maximum interval between base backups
-  baseInterval: 24h
+  baseInterval: 24h  # at once
   # How far back the archive stays restorable; empty keeps everything
-  keepFor: 168h
+  keepFor: 168h  # at once
   # Amount of log that each member retains so that the archiver can catch up after an interruption; at most half of
   # persistence.size
-  logRetentionBytes: 256MiB
+  logRetentionBytes: 256MiB  # rollout
   objectStore:
     # Object store to use instead of a volume: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. Must differ
     # from backup.objectStore.url
-    url: ""
+    url: ""  # at once
     # As in backup.objectStore
-    secretName: ""
-    env: {}
+    secretName: ""  # at once
+    env: {}  # at once
   # Extra environment variables for the archiver, as in a container's `env`
-  extraEnv: []
+  extraEnv: []  # at once
   # Extra volumes for the archiver, for example with a private CA or a key file
-  extraVolumes: []
-  extraVolumeMounts: []
+  extraVolumes: []  # at once
+  extraVolumeMounts: []  # at once
   # Service account of the archiver, for cloud workload identity; empty uses the namespace's default
-  serviceAccountName: ""
+  serviceAccountName: ""  # at once
   persistence:
     # Existing volume claim to use; if empty, one is created, and kept when the release is uninstalled
-    existingClaim: ""
+    existingClaim: ""  # at once
     # As in backup.persistence
-    size: ""
+    size: ""  # at once
     # Storage class; empty uses the cluster's default
-    storageClassName: ""
-    accessModes: [ReadWriteOnce]
-    annotations: {}
+    storageClassName: ""  # steps
+    accessModes: [ReadWriteOnce]  # steps
+    annotations: {}  # at once
   resources:
     requests:
-      cpu: 50m
-      memory: 128Mi
+      cpu: 50m  # at once
+      memory: 128Mi  # at once
     limits:
-      memory: 512Mi
-  podAnnotations: {}
-  podLabels: {}
-  nodeSelector: {}
-  tolerations: []
-  affinity: {}
+      memory: 512Mi  # at once
+  podAnnotations: {}  # at once
+  podLabels: {}  # at once
+  nodeSelector: {}  # at once
+  tolerations: []  # at once
+  affinity: {}  # at once
 
 backupEncryption:
   # Secret with a key file from `kuberaft snapshot keygen`, used to encrypt backups and the archive, and to decrypt them
   # for checks and restores; empty disables encryption
-  secretName: ""
+  secretName: ""  # steps
   # Name of that file in the Secret
-  key: key
+  key: key  # steps
 
 restore:
   # Backup to restore into a new cluster: its object store URL, or the URL of a path to use the newest backup there and
   # the archived log after it. Ignored if a cluster has already been formed
-  url: ""
+  url: ""  # steps
   # Revision at which to stop replaying the archive; empty replays all of it. Quote a number of more than 15 digits
-  toRevision: ""
+  toRevision: ""  # rollout
   # Time at which to stop instead, for example "2026-01-31T12:00:00Z"
-  toTime: ""
+  toTime: ""  # rollout
   # Timeline to restore if the cluster was rolled back, as `kuberaft snapshot list` shows it; empty chooses by the target
-  timeline: ""
+  timeline: ""  # rollout
   # Restore the last reachable state, instead of failing, if toTime is beyond the archive's end, or the end is damaged or
   # lies after a gap
-  acceptEnd: false
+  acceptEnd: false  # rollout
   # ID of the cluster to restore, in quotes, if the path holds backups of several clusters
-  cluster: ""
+  cluster: ""  # rollout
   # As in backup.objectStore
-  secretName: ""
-  env: {}
+  secretName: ""  # rollout
+  env: {}  # rollout
   # Extra environment variables for the restore init container, as in a container's `env`
-  extraEnv: []
+  extraEnv: []  # rollout
   # Extra volumes for the member pods, for example with a private CA or a key file. They must exist as long as they are
   # listed here
-  extraVolumes: []
+  extraVolumes: []  # rollout
   # Extra volume mounts for the restore init container only
-  extraVolumeMounts: []
+  extraVolumeMounts: []  # rollout
 
 follow:
   # Client URLs of an etcd or kuberaft, for example [https://etcd.example.org:2379]. A new cluster copies this source and
   # follows it until `kuberaft follow promote` (docs/live-migration.md). An existing cluster can follow only after it was fenced
-  endpoints: []
+  endpoints: []  # steps
   tls:
     # Secret with the ca.crt that verifies the source; empty uses the system's CAs
-    secretName: ""
+    secretName: ""  # rollout
     # Present tls.crt and tls.key of that Secret to the source
-    clientCertificate: false
+    clientCertificate: false  # rollout
     # Name to expect in the source's certificates; defaults to the host of each URL
-    serverName: ""
+    serverName: ""  # rollout
   # User with the root role at the source
-  user: ""
+  user: ""  # rollout
   passwordSecret:
     # Secret with that user's password
-    name: ""
-    key: password
+    name: ""  # rollout
+    key: password  # rollout
   peerSecret:
     # Secret with the peer secret of a kuberaft source, instead of a user
-    name: ""
-    key: secret
+    name: ""  # rollout
+    key: secret  # rollout
   # Time between comparisons of the hashes, each of which makes a member of the source read all its data; defaults to 5m
-  verifyInterval: ""
+  verifyInterval: ""  # rollout
 
 recover:
   # ID of a cluster that has permanently lost its quorum. A Job recovers it once, from the volume with the latest log,
   # and deletes the other volumes. Remove this value afterwards
-  cluster: ""
+  cluster: ""  # at once
 
 repairJob:
   # When to run a Job that replaces the outdated pods of a release without a leader: on each Helm `upgrade`, `always`
   # (for tools that only render the chart), or `never`. It uses the resources of `waitJob`
-  mode: upgrade
+  mode: upgrade  # at once
 
 waitJob:
   # Add a hook that makes `helm install` and `helm upgrade` wait until all pods are updated and ready, or fail. null
   # waits only when a parent chart installs this one, and not for a restore or a secondary
-  enabled: null
+  enabled: null  # at once
   # How long to wait; keep it below Helm's own --timeout, which defaults to 5 minutes
-  timeoutSeconds: 270
+  timeoutSeconds: 270  # at once
   resources:
     requests:
-      cpu: 10m
-      memory: 32Mi
+      cpu: 10m  # at once
+      memory: 32Mi  # at once
     limits:
-      memory: 128Mi
+      memory: 128Mi  # at once
 
 testPod:
   # Resources of each container in the `helm test` pod
   resources:
     requests:
-      cpu: 10m
-      memory: 32Mi
+      cpu: 10m  # at once
+      memory: 32Mi  # at once
     limits:
-      memory: 128Mi
+      memory: 128Mi  # at once

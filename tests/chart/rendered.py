@@ -135,6 +135,8 @@ def without_noise(value):
                 cleaned[key] = f"<{base64.b64decode(inner).decode().splitlines()[-1].strip('-').removeprefix('END ')}>"
             elif key == "kuberaft.io/not-after":
                 cleaned[key] = f"<in {round((int(inner) - time.time()) / 86400)} days>"
+            elif key == "kuberaft.io/template-hash":
+                cleaned[key] = "<hash>"
             elif key == "groups":
                 cleaned[key] = alerts_or(inner)
             else:
@@ -509,6 +511,9 @@ def check_rights(name, documents):
             recovery = ({"apiGroups": ["apps"], "resources": ["statefulsets"], "resourceNames": [full_name], "verbs": ["get", "patch"]},
                         {"apiGroups": [""], "resources": ["pods"], "verbs": ["create"]})
             if name == "recover" and key == "Role *-recover" and rule in recovery:
+                continue
+            watches_backups = "kuberaft.io/cron-jobs" in documents["StatefulSet *"]["metadata"].get("annotations", {})
+            if watches_backups and key == "Role *" and rule == {"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "delete"]}:
                 continue
             if "statefulsets" in resources and not verbs <= {"get", "list", "watch"}:
                 problem(f"{name}: {key} may write StatefulSets")

@@ -116,3 +116,13 @@ members get the default then too, unless it could override one from `extraEnvFro
     secretKeyRef: { name: {{ . }}, key: password }
 {{- end }}
 {{- end }}
+
+{{/*
+Pods review tokens until they are replaced. An annotation on their Role says whether the chart has given them that right, because
+the administrator of a namespace may not even read a ClusterRoleBinding.
+*/}}
+{{- define "kuberaft.auth.bindsReviews" -}}
+{{- $stillReviews := has "true" (include "kuberaft.live.settings" (list . "KUBERAFT_TOKEN_REVIEW") | fromJsonArray) }}
+{{- $wasBound := include "kuberaft.live.role" . | fromJson | dig "metadata" "annotations" "kuberaft.io/token-review" "" }}
+{{- if or (include "kuberaft.auth.reviewsTokens" .) (and $stillReviews $wasBound) }}true{{ end }}
+{{- end }}

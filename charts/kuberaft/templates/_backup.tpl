@@ -103,3 +103,16 @@ spec:
       {{- end }}
       storage: {{ include "kuberaft.claim.size" . }}
 {{- end }}
+
+{{- define "kuberaft.backup.check" -}}
+{{- include "kuberaft.backup" . | trunc 46 | trimSuffix "-" }}-check
+{{- end }}
+
+{{/* The CronJobs whose stuck runs the leader deletes, as a JSON list. */}}
+{{- define "kuberaft.backup.watchedCronJobs" -}}
+{{- $names := list }}
+{{- if and .Values.backup.enabled (ne (toString .Values.backup.deleteStuckJobs) "false") }}
+{{- $names = list (include "kuberaft.backup" .) (and .Values.backup.check.schedule (include "kuberaft.backup.check" .)) }}
+{{- end }}
+{{- compact $names | toJson }}
+{{- end }}

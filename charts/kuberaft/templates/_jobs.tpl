@@ -121,6 +121,14 @@ subjects:
   resources: [pods]
   resourceNames: {{ include "kuberaft.perMember" (list . "%s-%d") }}
   verbs: [get, delete]
+- apiGroups: [""]
+  resources: [persistentvolumeclaims]
+  resourceNames: {{ include "kuberaft.perMember" (list . "data-%s-%d") }}
+  verbs: [get]
+- apiGroups: [rbac.authorization.k8s.io]
+  resources: [rolebindings]
+  resourceNames: [{{ include "kuberaft.fullname" . }}]
+  verbs: [get]
 {{- end }}
 
 {{- define "kuberaft.recover.rules" -}}

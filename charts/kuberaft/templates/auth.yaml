@@ -32,7 +32,7 @@ data:
   access.yaml: |
     {{- . | nindent 4 }}
 {{- end }}
-{{- if include "kuberaft.auth.reviewsTokens" . }}
+{{- if include "kuberaft.auth.bindsReviews" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -44,8 +44,5 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: system:auth-delegator
-subjects:
-  - kind: ServiceAccount
-    name: {{ include "kuberaft.serviceAccountName" . }}
-    namespace: {{ .Release.Namespace }}
+{{ include "kuberaft.subjects" . }}
 {{- end }}

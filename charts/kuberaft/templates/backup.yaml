@@ -45,7 +45,7 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ if $isSave }}{{ $name }}{{ else }}{{ $name | trunc 46 | trimSuffix "-" }}-check{{ end }}
+  name: {{ if $isSave }}{{ $name }}{{ else }}{{ include "kuberaft.backup.check" . }}{{ end }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "kuberaft.labels" . | nindent 4 }}
@@ -61,6 +61,11 @@ spec:
   successfulJobsHistoryLimit: 1
   failedJobsHistoryLimit: 3
   jobTemplate:
+    metadata:
+      annotations:
+        {{- $shared := pick .Values "global" "imagePullSecrets" "commonLabels" "podSecurityContext" "securityContext" "openshift" }}
+        # By this the leader tells a run that began with other values.
+        kuberaft.io/template-hash: {{ list $backup $env $volumes $shared (include "kuberaft.image" .) .Values.image.pullPolicy | toJson | sha256sum | trunc 12 | quote }}
     spec:
       backoffLimit: {{ $backup.retries }}
       template:

@@ -26,7 +26,9 @@ spec:
   dnsNames:
     - "*.{{ $headless }}.{{ $namespace }}.svc"
     - "{{ $headless }}.{{ $namespace }}.svc"
-    {{- with .Values.tls.peer.allowedName }}
+    {{- /* Running members reload this certificate, and demand their own name of it until they are replaced. */}}
+    {{- $demanded := without (include "kuberaft.live.settings" (list . "KUBERAFT_PEER_TLS_ALLOWED_NAME") | fromJsonArray) (printf "%s.%s.svc" $headless $namespace) }}
+    {{- range prepend $demanded .Values.tls.peer.allowedName | compact | uniq }}
     - {{ . | quote }}
     {{- end }}
 {{- end }}

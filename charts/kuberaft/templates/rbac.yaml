@@ -1,17 +1,4 @@
-{{- if .Values.serviceAccount.create }}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ include "kuberaft.serviceAccountName" . }}
-  namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "kuberaft.labels" . | nindent 4 }}
-  {{- with .Values.serviceAccount.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
----
-{{- end }}
+{{- include "kuberaft.serviceAccounts" . }}
 {{- $name := include "kuberaft.fullname" . }}
 {{- /* The schema's limit for maxMembers, not its value: an upgrade that lowers that still has the surplus members to remove. */}}
 {{- $pods := 9 }}
@@ -22,6 +9,10 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "kuberaft.labels" . | nindent 4 }}
+  {{- if include "kuberaft.auth.bindsReviews" . }}
+  annotations:
+    kuberaft.io/token-review: "true"
+  {{- end }}
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -82,7 +73,19 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
-  - apiGroups: [events.k8s.io]
+  {{- with include "kuberaft.backup.watchedCronJobs" . | fromJsonArray }}
+  # For backup.deleteStuckJobs. The names of a CronJob's runs are not known in advance.
+  - apiGroups: [batch]
+    resources: [cronjobs]
+    resourceNames: {{ toJson . }}
+    verbs: [get]
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get, delete]
+  {{- end }}
+  {{- /* Members up to 0.1.2 need events.k8s.io, which Kubernetes' role `admin` cannot grant. */}}
+  {{- $hadOldGroup := has "events.k8s.io" (include "kuberaft.live.eventGroups" . | fromJsonArray) }}
+  - apiGroups: [""{{ if or $hadOldGroup (regexMatch `^v?0\.1\.[0-2]$` (toString .Values.image.tag)) }}, events.k8s.io{{ end }}]
     resources: [events]
     verbs: [create, patch]
 ---
@@ -97,10 +100,7 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: {{ $name }}
-subjects:
-  - kind: ServiceAccount
-    name: {{ include "kuberaft.serviceAccountName" . }}
-    namespace: {{ .Release.Namespace }}
+{{ include "kuberaft.subjects" . }}
 {{- if .Values.readNodeZones }}
 {{- /* These objects have no namespace, so the hash tells releases of one name apart. */}}
 {{- $nodes := printf "%s-nodes-%s" $name (sha256sum .Release.Namespace | trunc 8) }}
@@ -126,8 +126,5 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: {{ $nodes }}
-subjects:
-  - kind: ServiceAccount
-    name: {{ include "kuberaft.serviceAccountName" . }}
-    namespace: {{ .Release.Namespace }}
+{{ include "kuberaft.subjects" . }}
 {{- end }}

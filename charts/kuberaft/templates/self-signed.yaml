@@ -56,4 +56,25 @@ metadata:
     kuberaft.io/dns-names: {{ join "," $names | quote }}
 data:
   {{- toYaml $data | nindent 2 }}
+{{- else if not .Values.tls.certManager.enabled }}
+{{- /* A pod cannot restart without the Secrets that it mounts. cert-manager would take over this one's name. */}}
+{{- $name := printf "%s-client-tls" (include "kuberaft.fullname" .) }}
+{{- $isMounted := false }}
+{{- range include "kuberaft.live.pods" . | fromJsonArray }}
+{{- $isMounted = or $isMounted (eq (get .secrets "client-tls") $name) }}
+{{- end }}
+{{- with and $isMounted (lookup "v1" "Secret" .Release.Namespace $name) }}
+{{- if include "kuberaft.owns" (list $ .) }}
+apiVersion: v1
+kind: Secret
+type: {{ .type }}
+metadata:
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace }}
+  labels:
+    {{- include "kuberaft.labels" $ | nindent 4 }}
+data:
+  {{- toYaml .data | nindent 2 }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -32,10 +32,17 @@ metadata:
   {{- $live := default dict (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kuberaft.fullname" .)) }}
   {{- $isNull := kindIs "invalid" .Values.replicaCount }}
   {{- $given := or (not $isNull) (dig "metadata" "annotations" "kuberaft.io/chart-replica-count" "" $live) }}
-  {{- if or $given .Values.leaderZone .Values.readNodeZones .Values.statefulSetAnnotations }}
+  {{- $cronJobs := include "kuberaft.backup.watchedCronJobs" . | fromJsonArray }}
+  {{- if or $given $cronJobs (.Values.upgrade).partition .Values.leaderZone .Values.readNodeZones .Values.statefulSetAnnotations }}
   annotations:
     {{- with .Values.leaderZone }}
     kuberaft.io/leader-zone: {{ . | quote }}
+    {{- end }}
+    {{- with (.Values.upgrade).partition }}
+    kuberaft.io/partition: {{ int64 . | quote }}
+    {{- end }}
+    {{- with $cronJobs }}
+    kuberaft.io/cron-jobs: {{ join "," . | quote }}
     {{- end }}
     {{- if .Values.readNodeZones }}
     kuberaft.io/read-nodes: "true"
@@ -53,6 +60,9 @@ spec:
   {{- end }}
   serviceName: {{ include "kuberaft.headless" . }}
   podManagementPolicy: Parallel
+  {{- with (.Values.upgrade).minReadySeconds }}
+  minReadySeconds: {{ int64 . }}
+  {{- end }}
   updateStrategy:
     type: OnDelete
   {{- if .Values.persistence.enabled }}

@@ -158,7 +158,22 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - batch
+        resources:
+        - cronjobs
+        resourceNames:
+        - kv-kuberaft-backup
+        verbs:
+        - get
+      - apiGroups:
+        - batch
+        resources:
+        - jobs
+        verbs:
+        - get
+        - delete
+      - apiGroups:
+        - ''
         resources:
         - events
         verbs:
@@ -250,7 +265,22 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - batch
+        resources:
+        - cronjobs
+        resourceNames:
+        - kv-kuberaft-backup
+        verbs:
+        - get
+      - apiGroups:
+        - batch
+        resources:
+        - jobs
+        verbs:
+        - get
+        - delete
+      - apiGroups:
+        - ''
         resources:
         - events
         verbs:

@@ -76,6 +76,9 @@ changed:
           secretName: kv-kuberaft-peer
           defaultMode: 288
   Role *:
+    metadata.annotations:
+      is:
+        kuberaft.io/token-review: 'true'
     rules:
       was:
       - apiGroups:
@@ -164,7 +167,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:
@@ -273,7 +276,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:

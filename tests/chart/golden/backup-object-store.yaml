@@ -20,6 +20,9 @@ added:
       successfulJobsHistoryLimit: 1
       failedJobsHistoryLimit: 3
       jobTemplate:
+        metadata:
+          annotations:
+            kuberaft.io/template-hash: <hash>
         spec:
           backoffLimit: 3
           template:
@@ -107,3 +110,14 @@ changed:
           claimName: kv-kuberaft-backup
     spec.jobTemplate.spec.template.spec.serviceAccountName:
       is: backups
+  Role *:
+    rules[7].resourceNames:
+      was:
+      - kv-kuberaft-backup
+      is:
+      - kv-kuberaft-backup
+      - kv-kuberaft-backup-check
+  StatefulSet *:
+    metadata.annotations.kuberaft.io/cron-jobs:
+      was: kv-kuberaft-backup
+      is: kv-kuberaft-backup,kv-kuberaft-backup-check

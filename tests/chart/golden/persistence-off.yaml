@@ -88,7 +88,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:
@@ -165,7 +165,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:

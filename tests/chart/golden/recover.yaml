@@ -1,9 +1,9 @@
 added:
-  Job *-recover-f77d1d:
+  Job *-recover-bfe148:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-f77d1d
+      name: kv-kuberaft-recover-bfe148
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

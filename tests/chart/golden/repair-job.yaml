@@ -1,9 +1,9 @@
 added:
-  Job *-repair-416109:
+  Job *-repair-5d0feb:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-416109
+      name: kv-kuberaft-repair-5d0feb
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft
@@ -90,6 +90,30 @@ added:
       verbs:
       - get
       - delete
+    - apiGroups:
+      - ''
+      resources:
+      - persistentvolumeclaims
+      resourceNames:
+      - data-kv-kuberaft-0
+      - data-kv-kuberaft-1
+      - data-kv-kuberaft-2
+      - data-kv-kuberaft-3
+      - data-kv-kuberaft-4
+      - data-kv-kuberaft-5
+      - data-kv-kuberaft-6
+      - data-kv-kuberaft-7
+      - data-kv-kuberaft-8
+      verbs:
+      - get
+    - apiGroups:
+      - rbac.authorization.k8s.io
+      resources:
+      - rolebindings
+      resourceNames:
+      - kv-kuberaft
+      verbs:
+      - get
   RoleBinding *-repair:
     apiVersion: rbac.authorization.k8s.io/v1
     kind: RoleBinding

@@ -226,7 +226,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:
@@ -310,7 +310,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:

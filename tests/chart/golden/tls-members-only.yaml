@@ -90,7 +90,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:
@@ -174,7 +174,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:

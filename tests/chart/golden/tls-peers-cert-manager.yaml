@@ -122,7 +122,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:
@@ -206,7 +206,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:

@@ -103,7 +103,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:
@@ -187,7 +187,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:

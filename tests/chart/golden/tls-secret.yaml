@@ -20,6 +20,9 @@ added:
       successfulJobsHistoryLimit: 1
       failedJobsHistoryLimit: 3
       jobTemplate:
+        metadata:
+          annotations:
+            kuberaft.io/template-hash: <hash>
         spec:
           backoffLimit: 3
           template:
@@ -462,7 +465,7 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - ''
         resources:
         - events
         verbs:
@@ -546,7 +549,22 @@ changed:
         - list
         - watch
       - apiGroups:
-        - events.k8s.io
+        - batch
+        resources:
+        - cronjobs
+        resourceNames:
+        - kv-kuberaft-backup
+        verbs:
+        - get
+      - apiGroups:
+        - batch
+        resources:
+        - jobs
+        verbs:
+        - get
+        - delete
+      - apiGroups:
+        - ''
         resources:
         - events
         verbs:
@@ -568,6 +586,8 @@ changed:
     spec.ports[etcd].appProtocol:
       is: https
   StatefulSet *:
+    metadata.annotations.kuberaft.io/cron-jobs:
+      is: kv-kuberaft-backup
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_PEER_SECRET]:
       was:
         name: KUBERAFT_KUBE_PEER_SECRET

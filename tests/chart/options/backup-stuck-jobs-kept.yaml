@@ -1,0 +1,2 @@
+# On top of: backup
+backup: { deleteStuckJobs: false }

@@ -1,0 +1,1 @@
+upgrade: { minReadySeconds: 90, partition: 2 }
