@@ -76,6 +76,9 @@ class Environment:
     def start_api(self):
         self._mend("start", "kube-apiserver")
 
+    def stop_kubelet(self, node):
+        self._break("stop", "start", f"kubelet-{self.number(node)}")
+
     def mend_all(self):
         """After a failure: nothing stays broken."""
         for mend, what in reversed(self.undo[:]):

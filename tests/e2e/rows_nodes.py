@@ -65,3 +65,19 @@ def leader_node_crashed(test):
     """The leader's node loses its power and is booted 30 s later."""
     test.environment.need_program()
     return node_fault(test, "node-crash", test.environment.crash, test.environment.boot)
+
+
+@row()
+def leader_kubelet_stopped(test):
+    """The leader runs on without its kubelet, so Kubernetes takes it out of the Services. A ready member takes over."""
+    cluster = test.cluster
+    test.environment.need_program()
+    leader, node = test.leader_away_from_load()
+    addresses = ["get", "endpointslices", "--selector=app.kubernetes.io/component=leader",
+                 "--output=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].targetRef.name}"]
+    with test.measured("no-kubelet") as measured:
+        test.environment.stop_kubelet(node)
+        took = cluster.wait_for("another pod in the leader's Service", lambda: cluster.kubectl(*addresses) not in ("", leader))
+        test.environment.mend_all()
+        measured.whole()
+    return f"another leader after {took:.0f} s; {measured.round}"
