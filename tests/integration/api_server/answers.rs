@@ -100,6 +100,10 @@ fn act(shared: &Shared, target: &Target, method: &Method, is_apply: bool, body: 
         (&Method::DELETE, name) if resource == "pods" => {
             evict(shared, name, &json!({"deleteOptions": body()?}))
         }
+        (&Method::DELETE, name) if resource == "jobs" => {
+            shared.change(|objects| objects.remove(resource, name));
+            Ok(json!({"apiVersion": "v1", "kind": "Status", "status": "Success"}))
+        }
         (&Method::POST, _) => {
             let object = body()?;
             let name = object["metadata"]["name"].as_str().ok_or(400_u16)?.to_owned();

@@ -1,6 +1,6 @@
-//! Deletes a backup's Job that cannot start, once its CronJob has another template.
+//! Deletes a backup's Job that cannot start, once its `CronJob` has another template.
 //!
-//! A CronJob starts no run while one is active, and a Job whose pod never starts stays active. Kubernetes' only remedy is a deadline,
+//! A `CronJob` starts no run while one is active, and a Job whose pod never starts stays active. Kubernetes' only remedy is a deadline,
 //! which would also cut off a long backup.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::{Kube, KubeError, answer};
 
-/// On the StatefulSet: the names of the CronJobs, with commas.
+/// On the StatefulSet: the names of the `CronJob`s, with commas.
 const CRON_JOBS: &str = "kuberaft.io/cron-jobs";
 /// On a Job and its template. Admission webhooks may change a Job, so their contents cannot be compared.
 const TEMPLATE_HASH: &str = "kuberaft.io/template-hash";
