@@ -411,7 +411,7 @@ backup:
     existingClaim: ""  # at once
     # If empty, an existing claim keeps its size, and a new one fits the retention at the full quota, up to 100Gi. Argo CD
     # and `helm template` cannot tell the two apart and get 10Gi, so set it there (docs/backup.md)
-    size: ""  # at once
+    size: ""  # steps
     # Storage class; empty uses the cluster's default
     storageClassName: ""  # steps
     accessModes: [ReadWriteOnce]  # steps
@@ -459,7 +459,7 @@ archive:
     # Existing volume claim to use; if empty, one is created, and kept when the release is uninstalled
     existingClaim: ""  # at once
     # As in backup.persistence
-    size: ""  # at once
+    size: ""  # steps
     # Storage class; empty uses the cluster's default
     storageClassName: ""  # steps
     accessModes: [ReadWriteOnce]  # steps

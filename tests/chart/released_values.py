@@ -15,6 +15,8 @@ from scaled import CHART, ROOT, Failed, Release, api_server, output, script, too
 
 RELEASED = ("d7f9d58", "c044eec", "68e99d8", "542dbfd", "63e98ed1", "f7ae5c32")
 WAYS = {"plain": [], "bare": ["--no-hooks"]}
+# No later chart renders with the defaults of the first, so it is upgraded only as the manual says.
+NOT_REUSABLE = RELEASED[0]
 UPGRADES = ("--reuse-values", "--reset-then-reuse-values")
 
 
@@ -28,7 +30,8 @@ def check_values(helm, folder):
         given = [options / f"{name}.yaml" for name in below[1].split(", ")] if below else []
         flags = ["--kube-version=1.34.0", *(f"--values={each}" for each in [*given, file])]
         output(helm, "template", "kv", CHART, *flags)
-        output(helm, "template", "kv", reused, "--is-upgrade", *flags)
+        if folder.name != NOT_REUSABLE:
+            output(helm, "template", "kv", reused, "--is-upgrade", *flags)
     return len(files)
 
 
@@ -36,7 +39,8 @@ def check_helm(helm, kubectl, folder):
     for (way, flags), upgrade in zip(WAYS.items(), UPGRADES, strict=True):
         name = f"{Path(helm).name}-{folder.name}-{way}"
         release = Release(helm, kubectl, name, "--set=backup.enabled=true", *flags, chart=str(folder / "charts/kuberaft"))
-        release.expect(release.upgrade(upgrade, "--set=image.tag=new", *flags), 3, "new")
+        reuse = UPGRADES[1] if folder.name == NOT_REUSABLE else upgrade
+        release.expect(release.upgrade(reuse, "--set=image.tag=new", *flags), 3, "new")
         output(kubectl, "get", "pvc", f"{name}-kuberaft-backup")
         if "events.k8s.io" not in output(kubectl, "get", "role", f"{name}-kuberaft", "--output=json"):
             raise Failed(f"the members of {name} can no longer publish Events")

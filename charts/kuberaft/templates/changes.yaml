@@ -100,6 +100,40 @@ docs/changing-values.md has the steps that work. Each check takes `root`, and th
 {{- $why }}
 {{- end }}
 
+{{/* Takes a pod's settings. Returns what its clients must know, by what it is called in the values, as JSON. */}}
+{{- define "kuberaft.changes.contract" }}
+{{- $port := get .env "KUBERAFT_CLIENT_ADDR" | splitList ":" | last }}
+{{- dict "ports.client" $port "tls.enabled" (hasKey .env "KUBERAFT_CLIENT_TLS_CERT") "auth.enabled" (get .env "KUBERAFT_AUTH_REQUIRED") | toJson }}
+{{- end }}
+
+{{/* Takes a size as the program reads it. Any other spelling counts as 0, and is left to the program. */}}
+{{- define "kuberaft.changes.size" }}
+{{- if regexMatch "^[0-9]+([KMG]iB)?$" . }}{{ include "kuberaft.bytes" (trimSuffix "B" .) }}{{ else }}0{{ end }}
+{{- end }}
+
+{{/* Templates with which no pod would start. */}}
+{{- define "kuberaft.changes.pod" }}
+{{- $values := .root.Values }}
+{{- $new := .new.spec.template.spec }}
+{{- $env := (include "kuberaft.podSettings" $new | fromJson).env }}
+{{- $value := include "kuberaft.changes.size" (dig "KUBERAFT_VALUE_BYTES_MAX" "1536KiB" $env) | int64 }}
+{{- $request := include "kuberaft.changes.size" (dig "KUBERAFT_REQUEST_BYTES_MAX" "2MiB" $env) | int64 }}
+{{- if and $request (ge $value $request) (not $values.extraEnvFrom) }}
+{{- include "kuberaft.refuse" "requestBytesMax must be larger than valueBytesMax, or no member starts" }}
+{{- end }}
+{{- $limit := (($values.resources).limits).memory }}
+{{- $wanted := (($values.resources).requests).memory }}
+{{- if and $limit $wanted (lt (include "kuberaft.bytes" $limit | int64) (include "kuberaft.bytes" $wanted | int64)) }}
+{{- include "kuberaft.refuse" (printf "resources.limits.memory is below resources.requests.memory, which is %v" $wanted) }}
+{{- end }}
+{{- /* Another chart, or extraObjects, may create the account in this upgrade. */}}
+{{- $mayCome := or $values.serviceAccount.create $values.extraObjects (contains "/charts/" .root.Template.BasePath) }}
+{{- $isNew := ne (toString $new.serviceAccountName) (toString .live.spec.template.spec.serviceAccountName) }}
+{{- if and $isNew (not $mayCome) (not (lookup "v1" "ServiceAccount" .root.Release.Namespace $new.serviceAccountName)) }}
+{{- include "kuberaft.refuse" (printf "the ServiceAccount %s does not exist. Create it first" $new.serviceAccountName) }}
+{{- end }}
+{{- end }}
+
 {{- define "kuberaft.changes.members" }}
 {{- $root := .root }}
 {{- $replicas := include "kuberaft.replicas" $root | int }}
@@ -111,6 +145,12 @@ docs/changing-values.md has the steps that work. Each check takes `root`, and th
 {{- if .serves }}
 {{- $mismatches = append $mismatches (include "kuberaft.changes.mismatch" (dict "namespace" $root.Release.Namespace "old" . "new" $new)) }}
 {{- $ordinal := int .ordinal }}
+{{- $old := include "kuberaft.changes.contract" . | fromJson }}
+{{- range $value, $setting := include "kuberaft.changes.contract" $new | fromJson }}
+{{- if and (lt $ordinal (int ($root.Values.upgrade).partition)) (ne $setting (get $old $value)) }}
+{{- include "kuberaft.refuse" (printf "%s cannot be tried on some members, because clients and Jobs need the same from all. Change it with upgrade.partition=0" $value) }}
+{{- end }}
+{{- end }}
 {{- if and (lt $ordinal $replicas) (ge $ordinal (int $root.Values.maxMembers)) (lt $ordinal (get .env "KUBERAFT_KUBE_MAX_MEMBERS" | int)) }}
 {{- include "kuberaft.refuse" (printf "maxMembers=%v would leave the member %s-%d out of rollouts. Scale down first" $root.Values.maxMembers $.new.metadata.name $ordinal) }}
 {{- end }}
@@ -118,7 +158,7 @@ docs/changing-values.md has the steps that work. Each check takes `root`, and th
 {{- end }}
 {{- if and $mismatches (not (has "" $mismatches)) $replicas (gt (max $replicas (len $pods)) 1) }}
 {{- $scale := printf "kubectl scale statefulset %s -n %s --replicas" .new.metadata.name $root.Release.Namespace }}
-{{- $steps := printf "Stop the cluster with `%s=0`, wait until its pods are gone, repeat this upgrade, and run `%s=%v`" $scale $scale (dig "spec" "replicas" $replicas .live) }}
+{{- $steps := printf "Stop the cluster with `%s=0`, wait until its pods are gone, repeat this upgrade, and run `%s=%v`. Then upgrade once more, so that a later rollback does not stop it again" $scale $scale (dig "spec" "replicas" $replicas .live) }}
 {{- $steps = ternary $steps "Without persistence they cannot all stop, so install a new release" $root.Values.persistence.enabled }}
 {{- include "kuberaft.refuse" (printf "%s, so new pods could not reach the running members. %s" (first $mismatches) $steps) }}
 {{- end }}
@@ -137,6 +177,7 @@ docs/changing-values.md has the steps that work. Each check takes `root`, and th
 {{- include "kuberaft.refuse" "nameOverride cannot change, because the StatefulSet selects its pods by it" }}
 {{- else }}
 {{- include "kuberaft.changes.volumes" $both }}
+{{- include "kuberaft.changes.pod" $both }}
 {{- end }}
 {{- include "kuberaft.changes.others" $both }}
 {{- if dig "spec" "replicas" 1 $live }}
