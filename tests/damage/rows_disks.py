@@ -17,7 +17,7 @@ from harness.faults import Unsupported, require
 from harness.wait import poll, repeating, until
 from member import Member
 from rows_guards import HARMS, expect_refusal
-from trial import COLD, DATA_DAMAGED, DISK_FAILED, ROWS, SCRUBBING, Row, Trial, equal, long_row, row
+from trial import COLD, DATA_DAMAGED, DISK_FAILED, ROWS, SCRUBBING, Row, Trial, equal, long_row, mentions, row
 
 MIB = 1 << 20
 CLONE_NEWNS = 0x20000
@@ -99,6 +99,75 @@ def failed_write_in_sled(t: Trial) -> None:
     with victim.failing("write", damage.STATE, errno.EIO):
         write_until_disk_fails(t, victim)
     victim.start()
+    t.finish()
+
+
+@row
+def failed_checkpoint_at_needed_voter(t: Trial) -> None:
+    """A member that the quorum needs keeps voting, and uses its state again once the errors end."""
+    _, absent, victim = t.members
+    victim.intercept_disk()
+    t.begin()
+    absent.stop()
+    with victim.failing("write", "data/state-*", errno.EIO):
+        t.fill("first", 20, 300)
+        t.expect_finding("repair_blocked", victim)
+        t.fill("meanwhile", 20, 300)
+    t.checkpoint()
+    absent.start()
+    t.finish()
+    equal(victim.set_aside(), [])
+
+
+@row
+def failed_snapshot_at_needed_voter(t: Trial) -> None:
+    """The same for a snapshot that cannot be written. Meanwhile the member sends its clients away."""
+    _, absent, victim = t.begin()
+    absent.stop()
+    victim.stop()
+    victim.lose_state()
+    victim.intercept_disk()
+    with victim.failing("write", "data/fetched/values/*", errno.EIO):
+        victim.start()
+        t.expect_finding("repair_blocked", victim)
+        t.fill("meanwhile", 20, 300)
+        mentions(victim.request("PUT", "/v1/kv/refused", b"").body.decode(), "member_unfit")
+    t.expect_repair(victim, "snapshot")
+    absent.start()
+    t.finish()
+
+
+@row
+def failed_flushes_across_a_restart(t: Trial) -> None:
+    """sled panics if it is closed while flushes fail. The member still exits with its code, then votes, and keeps its intact state."""
+    _, absent, victim = t.members
+    victim.intercept_disk()
+    t.begin()
+    absent.stop()
+    with victim.failing("flush", "data/state-*", errno.EIO):
+        t.fill("first", 20, 300)
+        t.expect_finding("repair_blocked", victim)
+        victim.process.terminate()
+        victim.exits_with(DISK_FAILED)
+        victim.start()
+        t.until("a snapshot is refused", lambda: "is discarded" in victim.output())
+        t.fill("meanwhile", 20, 300)
+        equal(victim.set_aside(), [])
+    absent.start()
+    t.check_sound()
+
+
+@row
+def user_quota(t: Trial) -> None:
+    """A disk that refuses allocations is low, although it shows free space."""
+    victim = t.members[-1]
+    victim.intercept_disk()
+    t.begin()
+    with victim.failing("allocate", "data/values/*", errno.EDQUOT):
+        t.fill("first", 8, MIB // 4, batch=1)
+        t.expect_finding("disk_low", victim)
+        t.fill("meanwhile", 20)
+        equal(victim.status()["last_log_index"] < t.members[0].status()["last_log_index"], True)
     t.finish()
 
 

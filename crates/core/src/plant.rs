@@ -423,6 +423,22 @@ pub mod internal {
         SilenceEndsWait,
         /// A surplus pod is unready, even if no other pod serves.
         SurplusTurnsClientsAway,
+        /// A member does not read its files again while another has a state, however old.
+        RelyOnOldState,
+        /// A failed checkpoint or snapshot ends a member whose vote is needed.
+        ExitOnStateError,
+        /// A member without a state holds requests.
+        StatelessHoldsClients,
+        /// A leader drops the entries that a low disk lacks, although no snapshot fits there.
+        DropForLowDisk,
+        /// A thin reserve does not take the puts that stand before a delete.
+        DeletesWaitBehindPuts,
+        /// A start replays the whole log before it drops any of it.
+        ReplayKeepsLog,
+        /// Only snapshots that could be loaded count towards the daily limit.
+        UncountedSnapshots,
+        /// An upgrade is finalized before its rollback window has passed.
+        FinalizeEarly,
     }
 
     impl StatePlant {
@@ -440,7 +456,7 @@ pub mod internal {
     }
 }
 
-const STATE_BUGS: [(StatePlant, &str, &str); 21] = [
+const STATE_BUGS: [(StatePlant, &str, &str); 29] = [
     (
         StatePlant::NoticeUnchecked,
         "notice-unchecked",
@@ -545,6 +561,42 @@ const STATE_BUGS: [(StatePlant, &str, &str); 21] = [
         StatePlant::SurplusTurnsClientsAway,
         "surplus-turns-clients-away",
         "A surplus pod is unready, even if no other pod serves",
+    ),
+    (
+        StatePlant::RelyOnOldState,
+        "rely-on-old-state",
+        "A member does not read its files again while another has a state, however old",
+    ),
+    (
+        StatePlant::ExitOnStateError,
+        "exit-on-state-error",
+        "A failed checkpoint or snapshot ends a member whose vote is needed",
+    ),
+    (StatePlant::StatelessHoldsClients, "stateless-holds-clients", "A member without a state holds requests"),
+    (
+        StatePlant::DropForLowDisk,
+        "drop-for-low-disk",
+        "A leader drops the entries that a low disk lacks, although no snapshot fits there",
+    ),
+    (
+        StatePlant::DeletesWaitBehindPuts,
+        "deletes-wait-behind-puts",
+        "A thin reserve does not take the puts that stand before a delete",
+    ),
+    (
+        StatePlant::ReplayKeepsLog,
+        "replay-keeps-log",
+        "A start replays the whole log before it drops any of it",
+    ),
+    (
+        StatePlant::UncountedSnapshots,
+        "uncounted-snapshots",
+        "Only snapshots that could be loaded count towards the daily limit",
+    ),
+    (
+        StatePlant::FinalizeEarly,
+        "finalize-early",
+        "An upgrade is finalized before its rollback window has passed",
     ),
 ];
 

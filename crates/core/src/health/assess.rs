@@ -23,9 +23,9 @@ const DETAIL_CHARS_MAX: usize = 1_000;
 pub struct Condition {
     /// `None` for one of a later version, which must not spoil its bulletin.
     #[serde(with = "wire_code")]
-    code: Option<FindingCode>,
+    pub(crate) code: Option<FindingCode>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    detail: String,
+    pub(crate) detail: String,
     /// The member that it is about, if that is not the one that has noticed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     subject: Option<String>,

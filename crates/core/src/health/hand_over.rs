@@ -9,6 +9,7 @@ use super::pause::TransferPause;
 use super::vitals::{Ailment, ReadService, Stage, Vitals};
 use crate::plant::Planted;
 use crate::plant::internal::StatePlant;
+use crate::raft::internal::LeaderRank;
 use crate::supervisor::Sacrifice;
 use crate::types::{Instant, NodeId};
 
@@ -112,14 +113,19 @@ fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Plant
     };
     // A successor needs the whole log, and a leader without a state has no snapshot to send.
     let can_catch_up = |id| !(own.is_stateless && input.beyond_log.contains(id));
-    let mut able: Vec<_> =
-        in_touch.filter(|(id, theirs)| can_catch_up(*id) && may_serve(theirs) && is_better(theirs)).collect();
+    let rank =
+        |id: &NodeId, vitals: &Vitals| LeaderRank::of(vitals.is_stateless, input.low_disks.contains(id));
+    let mut able: Vec<_> = in_touch
+        .filter(|(id, theirs)| rank(id, theirs) <= rank(&members.id, own))
+        .filter(|(id, theirs)| can_catch_up(*id) && may_serve(theirs) && is_better(theirs))
+        .collect();
     able.sort_by_key(|(id, theirs)| {
         let flush_ms = theirs.stage(Stage::Log).map_or(0, |log| log.median_ms);
         // Two followers share one link, so only their links to this leader tell which of them is far away.
         let to_here_ms = theirs.links.get(&members.id).map_or(0, |link| link.delay_ms);
         let network_ms = members.quorum_delay_ms(**id, theirs).unwrap_or(u32::MAX).saturating_add(to_here_ms);
         (
+            rank(id, theirs),
             theirs.ailment.is_some(),
             theirs.service == ReadService::None,
             // It may be about to count as stalled.

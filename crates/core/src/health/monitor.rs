@@ -35,6 +35,9 @@ const CHECKPOINT_PATIENCE: u32 = 5;
 /// twice as old as a request takes. Requests then time out anyway.
 const OVERLOAD_PATIENCE: u32 = 3;
 
+/// A member that has just started holds requests for so long while it catches up. It is less than the timeout of etcd's clients.
+const START_PATIENCE: Duration = Duration::from_secs(3);
+
 /// Another member's vitals.
 #[derive(Clone, Debug)]
 pub(crate) struct HeardVitals {
@@ -59,6 +62,8 @@ pub(crate) struct MonitorInput<'a> {
     pub staleness: Option<Duration>,
     /// Written to the log since the start.
     pub logged_bytes: u64,
+    /// The members whose disks are low. This may be one.
+    pub low_disks: &'a BTreeSet<NodeId>,
     /// See [`Vitals`].
     pub is_stateless: bool,
     pub is_leaving: bool,
@@ -71,7 +76,7 @@ pub(crate) struct MonitorInput<'a> {
 pub struct Remedies {
     /// Why it is not ready.
     pub unfit: Option<Ailment>,
-    /// It is unfit and others serve, so it refuses requests at once.
+    /// It refuses requests at once, because it has no state, or cannot serve while others do.
     pub turns_clients_away: bool,
     /// Apply is held up at the others too, so being behind is no reason to be unready.
     pub is_delay_shared: bool,
@@ -112,6 +117,7 @@ pub(crate) struct HealthMonitor {
     behind_since: Option<Instant>,
     others_served_at: Instant,
     turns_clients_away: bool,
+    was_stateless: bool,
     last_stall: Option<Ailment>,
     slowness: SlowScore,
     policy: HandOverPolicy,
@@ -139,6 +145,7 @@ impl HealthMonitor {
             behind_since: None,
             others_served_at: now,
             turns_clients_away: false,
+            was_stateless: false,
             last_stall: None,
             slowness: SlowScore::default(),
             policy: HandOverPolicy::default(),
@@ -159,6 +166,8 @@ impl HealthMonitor {
         let stall = self.stall(&own, self.stall_timeout).filter(|stall| self.is_unusual(*stall, &own));
         self.last_stall = stall;
         let mut remedies = self.judge_service(input, stall, &mut own);
+
+        remedies.turns_clients_away |= self.has_yet_to_serve(input);
 
         let voters = &input.configuration.voters;
         let peers = self.peers.iter().map(|(id, peer)| (*id, &peer.heard.vitals));
@@ -270,6 +279,14 @@ impl HealthMonitor {
             || self.peers.values().any(is_better)
             || waiting_ms(Stage::Apply) >= timeout_ms / 3
             || stalled_ms >= timeout_ms.saturating_mul(CHECKPOINT_PATIENCE)
+    }
+
+    /// Returns whether requests would only wait for a snapshot, or for a long way through the log. That is no sickness, but a member
+    /// that holds them is worse than one that is down.
+    fn has_yet_to_serve(&mut self, input: &MonitorInput<'_>) -> bool {
+        let is_far_behind = self.behind_since.is_some_and(|since| input.now.since(since) >= START_PATIENCE);
+        self.was_stateless |= input.is_stateless;
+        input.is_stateless || (input.staleness.is_none() && (self.was_stateless || is_far_behind))
     }
 
     /// Decides whether clients should come here.

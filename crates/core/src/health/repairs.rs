@@ -10,6 +10,8 @@ use crate::types::NodeId;
 const DAY_MS: u64 = 86_400_000;
 /// More than one, because a snapshot keeps the member's votes, and also serves a disk that is merely small.
 const SNAPSHOTS_PER_DAY: usize = 3;
+/// Snapshots whose installation was begun. It is stored among the kinds, because earlier versions keep those.
+const SNAPSHOT_ATTEMPTS: &str = "snapshot_attempt";
 
 /// From the cheapest to the most drastic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,6 +63,10 @@ pub struct RepairRecord {
     /// Another process has run as this member meanwhile. This directory must never take its place.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_copy: bool,
+    /// The stand-in for which a snapshot has been counted. A start that has the same one was killed before the installation, and
+    /// goes on with that attempt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) open_attempt: Option<u64>,
     /// The members' peer addresses by name. The configuration that has them may be what is damaged.
     pub contacts: BTreeMap<String, String>,
 }
@@ -84,7 +90,16 @@ impl RepairRecord {
     }
 
     pub fn add(&mut self, kind: RepairKind, count: u64, now: u64) {
-        let history = self.kinds.entry(kind.as_str().into()).or_default();
+        self.add_to(kind.as_str(), count, now);
+    }
+
+    /// Counts a snapshot towards the daily limit, whether its installation succeeds or not.
+    pub(crate) fn add_snapshot_attempt(&mut self, now: u64) {
+        self.add_to(SNAPSHOT_ATTEMPTS, 1, now);
+    }
+
+    fn add_to(&mut self, label: &str, count: u64, now: u64) {
+        let history = self.kinds.entry(label.into()).or_default();
         history.total = history.total.saturating_add(count);
         history.latest.insert(0, now);
         history.latest.truncate(SNAPSHOTS_PER_DAY);
@@ -95,21 +110,26 @@ impl RepairRecord {
         self.kinds.get(kind.as_str()).map_or(0, |history| history.total)
     }
 
-    fn within_a_day(&self, kind: RepairKind, now: u64) -> usize {
+    fn within_a_day(&self, label: &str, now: u64) -> usize {
         // A clock that was once far ahead must not forbid repairs for ever.
-        let times = self.kinds.get(kind.as_str()).into_iter().flat_map(|history| &history.latest);
+        let times = self.kinds.get(label).into_iter().flat_map(|history| &history.latest);
         times.filter(|at| at.abs_diff(now) < DAY_MS).count()
     }
 
     /// Returns the most drastic repair of the last day.
     #[must_use]
     pub fn recent(&self, now: u64) -> Option<RepairKind> {
-        RepairKind::ALL.into_iter().rfind(|kind| self.within_a_day(*kind, now) > 0)
+        RepairKind::ALL.into_iter().rfind(|kind| self.within_a_day(kind.as_str(), now) > 0)
     }
 
     /// Returns whether another repair of this kind would exceed its daily limit.
     #[must_use]
     pub fn is_used_up(&self, kind: RepairKind, now: u64) -> bool {
-        self.within_a_day(kind, now) >= if kind == RepairKind::Replacement { 1 } else { SNAPSHOTS_PER_DAY }
+        let done = self.within_a_day(kind.as_str(), now);
+        if kind == RepairKind::Replacement {
+            done > 0
+        } else {
+            done.max(self.within_a_day(SNAPSHOT_ATTEMPTS, now)) >= SNAPSHOTS_PER_DAY
+        }
     }
 }

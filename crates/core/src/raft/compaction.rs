@@ -59,7 +59,7 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role {
             for (id, progress) in &mut leader.progress {
                 progress.note_lag(now, covered, limits.trailing);
-                if node.room.disk.low_peers.contains(id) && progress.has_lagged_for(now, LOW_DISK_PATIENCE) {
+                if node.advice.snapshot_fits.contains(id) && progress.has_lagged_for(now, LOW_DISK_PATIENCE) {
                     // It has no room for the entries before the deletes that would make some. A snapshot skips them.
                     // It drops what it is sent without a rejection, so only its acknowledgements say where it stands.
                     progress.probe_from(progress.match_index.next(), before);

@@ -288,7 +288,7 @@ impl Leading<'_> {
             round: self.leader.round,
             log: &self.node.log,
             settings: &self.node.settings,
-            watched: &self.node.room.disk.watched,
+            watched: &self.node.watched,
             told_timeout_ms: self.node.told_timeout_ms(),
         };
         (outgoing, &mut self.leader.progress)

@@ -3,6 +3,7 @@
 //!
 //! `rules` answers each question that safety depends on. The other files are the mechanism that asks.
 
+mod advice;
 mod caution;
 mod change;
 mod check;
@@ -75,11 +76,13 @@ pub use crate::types::WriteOutcome;
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub(crate) use super::advice::LeaderRank;
+    pub use super::advice::{Advice, is_stalled, set_advice, set_watched};
     pub use super::caution::{Caution, Promised};
     pub use super::election::{role_deadline, set_pre_vote};
     pub use super::failover::note_refused;
-    pub use super::restoration::{before_log, rewind_apply};
-    pub use super::room::{DiskRoom, ReserveLeft, is_stalled, rejects_growth, set_room};
+    pub use super::restoration::{before_log, forget_replayed, rewind_apply};
+    pub use super::room::{DiskFacts, ReserveLeft, rejects_growth, set_disk};
     pub use super::succession::{ElectionCause, Succession, succession};
     pub use super::trouble::{apply_ahead_of_flush, settled_index};
     pub use super::wall_clock::set_wall_clock;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::advice::Advice;
 use super::caution::Caution;
 use super::divergence::Divergence;
 use super::leap::Leaps;
@@ -54,6 +55,10 @@ pub(super) struct Node {
     pub(super) covered: LogIndex,
     pub(super) trouble: DiskHealth,
     pub(super) room: RoomState,
+    pub(super) advice: Advice,
+    /// Elections that were left to others since a leader was last known.
+    pub(super) skipped_elections: u32,
+    pub(super) watched: std::collections::BTreeSet<NodeId>,
     pub(super) replay_load: ReplayLoad,
     pub(super) timing: Timing,
     /// Until when this node votes for nobody: it promised so to a leader, or may have before it started.
@@ -101,6 +106,9 @@ impl Node {
             covered,
             trouble: DiskHealth::default(),
             room: RoomState::default(),
+            advice: Advice::default(),
+            skipped_elections: 0,
+            watched: std::collections::BTreeSet::new(),
             replay_load: ReplayLoad::default(),
             timing,
             no_vote_until,

@@ -43,6 +43,14 @@ pub fn rewind_apply(raft: &mut Raft, applied: Option<LogIndex>) {
     raft.node.log.rewind(applied);
 }
 
+/// Tells a core that has just been made that the replay has dropped the applied entries up to `through`.
+pub fn forget_replayed(raft: &mut Raft, through: LogIndex) {
+    if through > raft.node.log.before().index {
+        raft.node.log.compact(through);
+        raft.node.covered = through;
+    }
+}
+
 /// Returns the entry before the first one of the log.
 #[must_use]
 pub fn before_log(raft: &Raft) -> LogPosition {
@@ -51,12 +59,12 @@ pub fn before_log(raft: &Raft) -> LogPosition {
 
 impl Node {
     pub(super) fn is_stateless(&self) -> bool {
-        !self.log.has_state() || self.room.disk.stateless.contains(&self.id)
+        !self.log.has_state() || self.advice.stateless.contains(&self.id)
     }
 
     /// Whether committed entries leave the memory before they are applied.
     pub(super) fn spills(&self) -> bool {
-        self.room.disk.holds_apply || !self.log.has_state() || self.log.is_replaying()
+        self.advice.holds_apply || !self.log.has_state() || self.log.is_replaying()
     }
 
     /// Whether a snapshot may replace the state although the log has all of its entries. It must lie beyond what apply has been
@@ -96,7 +104,7 @@ impl Leading<'_> {
         let is_able = !self.node.is_stateless() && self.leader.transfer.is_none();
         let mut needs_entry = false;
         for (to, progress) in &mut self.leader.progress {
-            let is_asked = self.node.room.disk.awaiting_state.contains(to);
+            let is_asked = self.node.advice.awaiting_state.contains(to);
             let may_begin =
                 is_asked && is_able && progress.is_active(now, timeout) && !progress.gets_snapshot();
             progress.restoration = match progress.restoration {

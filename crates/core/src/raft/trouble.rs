@@ -128,8 +128,13 @@ impl Leading<'_> {
             .progress
             .iter()
             .filter(|(id, progress)| is_voter(id) && holds_all(progress) && !self.node.is_leaving(**id))
-            // A sick member with space is still better than a leader that refuses writes.
-            .filter(|(id, _)| self.node.is_space_low() || !self.node.is_sick(**id))
+            .filter(|(id, _)| {
+                if self.node.is_space_low() && !self.node.disk_stalls(now) {
+                    self.node.rank(**id) < self.node.rank(self.node.id)
+                } else {
+                    !self.node.is_sick(**id)
+                }
+            })
             .map(|(id, _)| *id)
             .collect();
         let next = able.iter().find(|id| asked.is_none_or(|(_, before)| **id > before));

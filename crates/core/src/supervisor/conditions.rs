@@ -6,9 +6,8 @@ use std::time::Duration;
 use kuberaft_types::internal::{Finding, HealthReport, Severity};
 
 use super::peers::Peers;
-use super::state_repair::StateRepair;
 use super::timers::{FLUSH_WINDOW, LASTING_AFTER, SURVEY_INTERVAL, TROUBLED_SURVEY_INTERVAL, Timer};
-use super::{Action, KnownDamage, MemberState, ReplicaFacts, Step, Survey};
+use super::{Action, KnownDamage, MemberState, RepairGuard, ReplicaFacts, Step, Survey};
 use crate::health::{
     ClusterPicture, Condition, FindingCode, MemberConditions, MemberNews, RepairRecord, StageSample, Vitals,
     assess,
@@ -74,7 +73,11 @@ fn conditions_of(
     noticed: &[Condition],
     unheard: BTreeMap<NodeId, bool>,
 ) -> MemberConditions {
-    let disk_low = replica.is_space_low.then(|| Condition::new(FindingCode::DiskLow, ""));
+    // The replica's status may be newer than the supervisor's last round, which only supplies the detail.
+    let (low, noticed): (Vec<_>, Vec<_>) =
+        noticed.iter().partition(|known| known.code == Some(FindingCode::DiskLow));
+    let detail = low.first().map_or("", |known| &known.detail);
+    let disk_low = replica.is_space_low.then(|| Condition::new(FindingCode::DiskLow, detail));
     MemberConditions {
         noticed: survey.noticed.iter().chain(noticed).cloned().chain(disk_low).collect(),
         unheard,
@@ -112,14 +115,13 @@ impl Conditions {
     pub(super) fn noticed(
         &self,
         step: &Step<'_>,
-        repair: &StateRepair,
+        is_stateless: bool,
+        blocked: Option<RepairGuard>,
         peers: &Peers,
         record: &RepairRecord,
     ) -> Vec<Condition> {
-        let damage = KnownDamage {
-            in_state: step.storage.damage.in_state || repair.is_stateless,
-            ..step.storage.damage
-        };
+        let damage =
+            KnownDamage { in_state: step.storage.damage.in_state || is_stateless, ..step.storage.damage };
         let flushes = self.recent_flushes();
         let is_slow = flushes.done >= FLUSHES_MIN && flushes.mean() > Some(SLOW_FLUSH);
         let flagged =
@@ -127,12 +129,7 @@ impl Conditions {
         let repaired = record.recent(step.steady_unix_ms);
         flagged
             .chain(repaired.map(|kind| Condition::new(FindingCode::Repaired, &format!("it {}", kind.deed()))))
-            .chain(
-                repair
-                    .blocked
-                    .as_ref()
-                    .map(|guard| Condition::new(FindingCode::RepairBlocked, &guard.to_string())),
-            )
+            .chain(blocked.map(|guard| Condition::new(FindingCode::RepairBlocked, &guard.to_string())))
             .chain(peers.blocked())
             .collect()
     }

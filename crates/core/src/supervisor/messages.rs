@@ -1,19 +1,20 @@
 //! What goes into a supervisor's step, and what comes out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_types::internal::Finding;
 
-use super::RepairGuard;
+use super::{DiskFault, Halt, Recovery, RepairGuard};
 use crate::bulletin::{Bulletin, ClusterFacts, Notes};
 use crate::health::{
     ArchiveNews, Condition, MemberNews, Remedies, RepairKind, RepairRecord, Stage, StageSample,
 };
 use crate::kv::internal::{ApplyHold, ValueError};
 use crate::membership::internal::{LogSummary, MemberSilence, Testimony, Verdict};
-use crate::raft::internal::{DiskRoom, Succession};
+use crate::raft::internal::{Advice, Succession};
 use crate::raft::{Configuration, LatestTerms, PeerStatus};
 use crate::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
 
@@ -63,6 +64,10 @@ impl ReplicaFacts {
         self.leader == Some(self.id)
     }
 
+    pub(super) fn is_sole_voter(&self) -> bool {
+        self.configuration.is_voter(self.id) && self.configuration.other_voters(self.id).next().is_none()
+    }
+
     #[must_use]
     pub fn log_summary(&self) -> LogSummary {
         LogSummary {
@@ -106,11 +111,40 @@ pub struct StorageFacts {
     pub logged_bytes: u64,
     /// Where the log begins.
     pub first_entry: LogIndex,
-    /// For lack of room, since the start.
-    pub refused_snapshots: u64,
+    pub intake: SnapshotIntake,
     pub damage: KnownDamage,
     pub hold: Option<ApplyHold>,
+    /// If it has started without a state: a number that changes with each snapshot that is installed.
+    pub stand_in: Option<u64>,
+    /// Reads of values keep failing.
     pub failed_disk: Option<ValueError>,
+    /// A checkpoint has failed, and this replica writes no further one.
+    pub failed_state: Option<DiskFault>,
+}
+
+/// How the snapshots fare that are sent to a replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotIntake {
+    /// Staged since the start.
+    pub chunks: u64,
+    /// For lack of room, since the start.
+    pub refused: u64,
+    /// The room for the rest of the one that is coming.
+    pub needed_bytes: Option<u64>,
+    /// One is staged and verified, and waits for its [`SnapshotGate`].
+    pub is_whole: bool,
+    /// Why the last one could not be staged.
+    pub failure: Option<DiskFault>,
+}
+
+/// What takes a disk's space.
+#[derive(Clone, Debug, Default)]
+pub struct RoomMeasure {
+    pub free_bytes: u64,
+    pub reserve_bytes: u64,
+    pub state_bytes: u64,
+    /// The copies that repairs and removals have left, with their sizes.
+    pub set_aside: Vec<(PathBuf, u64)>,
 }
 
 /// What the transport knows of a peer.
@@ -157,12 +191,8 @@ pub enum News {
     Surveyed(Survey),
     /// Whether every value could be read or repaired.
     Verified(bool),
-    /// The free space beyond the reserve may be negative.
-    RoomMeasured {
-        free_bytes: i64,
-        state_bytes: u64,
-    },
-    /// Whether the file can be read now.
+    RoomMeasured(Option<RoomMeasure>),
+    /// Whether the files work now.
     Reread(bool),
     Answered {
         name: String,
@@ -192,6 +222,7 @@ pub enum News {
     ZoneTransfer,
     /// Whether pods still have an earlier template. The controller says so after each look.
     RollingOut(bool),
+    Halted(Halt),
     /// The process was told to stop.
     Stopping,
 }
@@ -200,6 +231,7 @@ pub enum News {
 #[derive(Debug)]
 pub enum Action {
     Advise(Advice),
+    Ration(Ration),
     Post(Arc<Bulletin>),
     Publish(Arc<MemberState>),
     Warn(String),
@@ -221,8 +253,8 @@ pub enum Errand {
     /// Read all values from the disk, and repair them.
     Verify,
     MeasureRoom,
-    /// Read the file whose error made this replica start without its state, if that was the reason.
-    Reread,
+    /// Read a file or database that has failed, and write a new file beside it.
+    Reread(PathBuf),
     /// Exchange testimony with a node, beginning at its `attempt`th address.
     Ask {
         name: String,
@@ -254,40 +286,34 @@ pub enum Ending {
     Overtaken(Verdict),
     /// Delete the state, and start again without one.
     MakeRoom,
-    /// Start again, with the state that can now be read.
+    /// Start again, and try the stored state anew.
     Reopen,
-    /// Exit, because reads keep failing.
-    DiskFailed(ValueError),
+    /// Find out what the directory has lost, and repair that.
+    Examine,
+    /// Set the data aside, because this entry has removed the member.
+    Removed(LogIndex),
+    /// Exit with the error behind a [`Halt`].
+    Exit,
+    /// Exit, because the disk has failed.
+    DiskFailed(DiskFault),
     /// Exit, because nobody can send a state.
     Unrepairable(ApplyHold, RepairGuard),
 }
 
-/// What the consensus core is told. Each field is described at [`DiskRoom`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Advice {
-    pub sick: BTreeSet<NodeId>,
-    pub stalled: BTreeSet<NodeId>,
-    pub leaving: BTreeSet<NodeId>,
-    pub low_peers: BTreeSet<NodeId>,
-    pub stateless: BTreeSet<NodeId>,
-    pub awaiting_state: BTreeSet<NodeId>,
-    pub holds_apply: bool,
-    pub covered_configuration: Option<(LogIndex, Arc<Configuration>)>,
+/// What the storage is told.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ration {
+    pub gate: SnapshotGate,
+    pub recovery: Option<Recovery>,
 }
 
-impl Advice {
-    pub fn give_to(self, room: &mut DiskRoom) {
-        Self {
-            sick: room.sick,
-            stalled: room.stalled,
-            leaving: room.leaving,
-            low_peers: room.low_peers,
-            stateless: room.stateless,
-            awaiting_state: room.awaiting_state,
-            holds_apply: room.holds_apply,
-            covered_configuration: room.covered_configuration,
-        } = self;
-    }
+/// How far a snapshot may get.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SnapshotGate {
+    #[default]
+    Open,
+    StageOnly,
+    Closed,
 }
 
 /// What a supervisor has concluded. The rest of the member only reads it.

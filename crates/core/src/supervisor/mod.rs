@@ -13,6 +13,8 @@
 //! | [`health`](crate::health) | who is sick, and whether clients and the leadership should go elsewhere |
 //! | [`conditions`], [`readiness`] | what is wrong here, as findings and reasons |
 //! | [`sparing`] | whether the cluster can spare what an action gives up |
+//! | [`budget`], [`shortage`] | who may use the disk's free space, and how a member without any gets a snapshot |
+//! | [`exits`] | whether a failure ends the process |
 //! | [`state_repair`], [`verification`] | how a member that votes gets a new state |
 //! | [`treatment`], [`replacement`] | what a member does that cannot start |
 //! | [`identity`] | whether the cluster has moved on without this directory |
@@ -22,14 +24,18 @@
 //! Whatever can hang is an errand, so a stalled disk or a silent peer never holds up a step.
 #![allow(missing_docs, reason = "fields whose names say it")]
 
+mod budget;
 mod conditions;
+mod exits;
 mod identity;
 mod messages;
 mod peers;
+mod planted;
 mod probe;
 mod readiness;
 mod records;
 mod replacement;
+mod shortage;
 mod sparing;
 mod state_repair;
 #[cfg(test)]
@@ -44,12 +50,15 @@ mod workload;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::budget::{DiskBudget, DiskClaims, Recovery, RoomReading};
 use self::conditions::Conditions;
+use self::exits::Exits;
+pub use self::exits::{DiskFault, Halt};
 use self::identity::Inquiry;
 pub use self::identity::names_to_ask;
 pub use self::messages::{
-    Action, Advice, Ending, Errand, KnownDamage, Measurements, MemberState, News, PeerLink, ReplicaFacts,
-    StorageFacts, Survey,
+    Action, Ending, Errand, KnownDamage, Measurements, MemberState, News, PeerLink, Ration, ReplicaFacts,
+    RoomMeasure, SnapshotGate, SnapshotIntake, StorageFacts, Survey,
 };
 use self::peers::Peers;
 use self::probe::Probe;
@@ -59,11 +68,12 @@ pub use self::readiness::{
 };
 use self::records::Records;
 pub use self::replacement::{RepairAction, RepairCase, RepairGuard, Soundness};
+use self::shortage::Shortage;
 pub(crate) use self::sparing::{Fitness, Sacrifice};
 pub(crate) use self::state_repair::RepairNews;
 use self::state_repair::StateRepair;
 pub use self::timers::PROBE_INTERVAL;
-use self::timers::{LEAVE_NOTICE, RENEWED_LEAVE_NOTICE, Timer, Timers};
+use self::timers::{Timer, Timers};
 pub use self::treatment::{Diagnosis, Loss, RepairPlan, Treatment, TreatmentStep};
 use self::verification::Verification;
 pub use self::witnessed::WitnessedTime;
@@ -77,6 +87,7 @@ use crate::health::{HealthMonitor, MonitorInput, RepairRecord, Stage, StageSampl
 use crate::membership::internal::Testimony;
 use crate::plant::Planted;
 use crate::raft::Settings;
+use crate::raft::internal::Advice;
 use crate::types::{Instant, LogPosition, NodeId, Term};
 
 /// What a supervisor starts from.
@@ -92,6 +103,16 @@ pub struct SupervisorStart<'a> {
     pub listed: Option<Vec<String>>,
     pub notes: Notes,
     pub record: RepairRecord,
+    pub earlier: EarlierStarts,
+}
+
+/// What has become of the earlier starts of a replica in the same process.
+#[derive(Clone, Debug, Default)]
+pub struct EarlierStarts {
+    /// The error for which this one has no state. It may pass.
+    pub fault: Option<DiskFault>,
+    /// How many in a row have soon ended in [`Ending::Reopen`].
+    pub reopenings: u32,
 }
 
 /// What the parts of a supervisor share during one step.
@@ -138,6 +159,9 @@ struct SupervisorParts {
     probe: Probe,
     conditions: Conditions,
     repair: StateRepair,
+    shortage: Shortage,
+    exits: Exits,
+    start_fault: Option<DiskFault>,
     verification: Verification,
     inquiry: Inquiry,
     records: Records,
@@ -146,19 +170,21 @@ struct SupervisorParts {
     /// What the last round has told the others, as far as a change of it cannot wait for the next one.
     told: Option<UrgentNews>,
     advice: Advice,
+    ration: Ration,
     state: MemberState,
-    /// When a failed disk ends the process, if the others can spare it until then.
-    leave_at: Option<Instant>,
     is_raising_level: bool,
     is_rolling_out: bool,
 }
 
 #[derive(PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct UrgentNews {
     leadership: (Term, Option<NodeId>),
     is_space_low: bool,
     is_stateless: bool,
     is_leaving: bool,
+    /// It takes requests from the moment at which it is ready.
+    has_served: bool,
     repair: RepairNews,
 }
 
@@ -166,8 +192,17 @@ impl Supervisor {
     /// Returns a supervisor whose first step is due at once.
     #[must_use]
     pub fn new(now: Instant, unix_ms: u64, start: SupervisorStart<'_>) -> Self {
-        let SupervisorStart { raft, finalize_after, repairs, testimony, before_log, listed, notes, record } =
-            start;
+        let SupervisorStart {
+            raft,
+            finalize_after,
+            repairs,
+            testimony,
+            before_log,
+            listed,
+            notes,
+            record,
+            earlier,
+        } = start;
         let (id, level) = (testimony.node_id, raft.feature_level);
         let log_term =
             testimony.log.as_ref().map(|log| log.terms.last().map_or(log.term, |start| start.term));
@@ -179,7 +214,10 @@ impl Supervisor {
             peers: Peers::default(),
             probe: Probe::default(),
             conditions: Conditions::default(),
-            repair: StateRepair::new(now, repairs, raft),
+            repair: StateRepair::new(now, raft),
+            shortage: Shortage::new(repairs),
+            exits: Exits::new(repairs, earlier.reopenings),
+            start_fault: earlier.fault,
             verification: Verification::default(),
             inquiry: Inquiry::new(testimony, before_log, listed),
             records: Records::new(notes, record),
@@ -187,7 +225,7 @@ impl Supervisor {
             told: None,
             advice: Advice::default(),
             state: MemberState::default(),
-            leave_at: None,
+            ration: Ration::default(),
             is_raising_level: false,
             is_rolling_out: false,
         };
@@ -214,6 +252,7 @@ impl Supervisor {
             actions: Vec::new(),
         };
         self.parts.step(&mut step, measured, news);
+        self.parts.overrule(&mut step);
         step.actions
     }
 }
@@ -231,19 +270,19 @@ impl SupervisorParts {
         }
         has_changed |= self.probe.step(step);
         self.records.count(step);
-        self.repair.step(step, &self.peers, &self.records.record);
-        let is_leaving = self.leave_failed_disk(step) || self.inquiry.is_stopping;
+        let is_leaving = self.tend_storage(step) || self.inquiry.is_stopping;
         self.verification.step(step, &self.peers, is_leaving);
 
         let urgent = UrgentNews {
             leadership: (step.replica.term, step.replica.leader),
             is_space_low: step.replica.is_space_low,
-            is_stateless: self.repair.is_stateless,
+            is_stateless: self.repair.is_stateless(),
             is_leaving,
+            has_served: self.probe.confirmed.is_some(),
             repair: self.verification.offer(
                 &self.peers,
                 self.conditions.survey.copy_bytes,
-                &self.repair.request,
+                &RepairNews { wants_state: self.repair.wants_state(), ..self.shortage.news.clone() },
             ),
         };
         if step.fires(Timer::Round) || self.told.as_ref() != Some(&urgent) {
@@ -272,10 +311,13 @@ impl SupervisorParts {
             News::Surveyed(survey) => self.conditions.take_survey(step, survey, &self.name, &self.state),
             News::Verified(is_intact) => self.verification.end(step, is_intact),
             News::VerificationWanted { member, ticket } => self.verification.request(step, member, ticket),
-            News::RoomMeasured { free_bytes, state_bytes } => {
-                self.repair.take_room(step, free_bytes, state_bytes);
+            News::RoomMeasured(measure) => self.shortage.take_measure(step, measure),
+            News::Reread(works) => self.exits.end_reread(step, works),
+            News::Halted(halt) => {
+                // Unlike one that is killed, an attempt that fails is over.
+                self.records.record.open_attempt = None;
+                self.exits.take_halt(step, halt, self.may_exit(step));
             }
-            News::Reread(is_readable) => self.repair.end_reread(step, is_readable),
             News::Answered { name, testimony } => {
                 self.inquiry.take_answer(step, name, testimony.map(|given| *given));
             }
@@ -309,22 +351,41 @@ impl SupervisorParts {
         Sacrifice::Vote { configuration: &step.replica.configuration, stays: &stays }.is_allowed(step.planted)
     }
 
-    /// Ends the process if its disk has failed and the others can do without it. Returns whether it would like to.
-    fn leave_failed_disk(&mut self, step: &mut Step<'_>) -> bool {
-        let Some(error) = &step.storage.failed_disk else {
-            self.leave_at = None;
-            return false;
-        };
-        // With the process go its clients, and a state that may be the only one.
-        let has_heir = self.peers.with_state().into_iter().any(|id| self.peers.stays(step.now, id));
-        if !(has_heir && self.may_stop_voting(step)) {
-            self.leave_at = Some(step.now.after(RENEWED_LEAVE_NOTICE));
+    /// With the process go its vote, its clients, and a state that may be the only one.
+    fn may_exit(&self, step: &Step<'_>) -> bool {
+        self.peers.with_state().into_iter().any(|id| self.peers.stays(step.now, id))
+            && !step.replica.configuration.voters.is_empty()
+            && self.may_stop_voting(step)
+    }
+
+    /// Decides about the state, the room and a failed disk. Returns whether this member would like to exit.
+    fn tend_storage(&mut self, step: &mut Step<'_>) -> bool {
+        self.repair.step(step, &self.peers, &mut self.records);
+        let guard = state_repair::guard_of(step, &self.peers, &self.records.record);
+        self.shortage.step(step, &self.peers, guard, self.repair.holds_apply(step));
+        let ration = self.repair.ration(step, &self.peers);
+        if std::mem::replace(&mut self.ration, ration) != ration {
+            step.actions.push(Action::Ration(ration));
         }
-        // It tells the others first. So two members with failed disks never count on each other.
-        if *self.leave_at.get_or_insert(step.now.after(LEAVE_NOTICE)) <= step.now {
-            step.actions.push(Action::End(Ending::DiskFailed(error.clone())));
-        }
-        true
+        let (may_exit, storage) = (self.may_exit(step), step.storage);
+        let of_start = self.start_fault.as_ref().filter(|_| self.repair.is_unhelped(step));
+        self.exits.reopen_after(step, storage.failed_state.as_ref().filter(|_| !may_exit).or(of_start));
+        self.exits.leave_failed_disk(step, may_exit)
+    }
+
+    fn noticed(&self, step: &Step<'_>) -> Vec<crate::health::Condition> {
+        // The first two are causes, of which the repair only sees that no snapshot comes.
+        let cause = self.exits.blocked.as_ref().or(self.shortage.blocked.as_ref());
+        let blocked = cause.cloned().or_else(|| self.repair.blocked(step, &self.peers));
+        let mut noticed = self.conditions.noticed(
+            step,
+            self.repair.is_stateless(),
+            blocked,
+            &self.peers,
+            &self.records.record,
+        );
+        noticed.extend(self.shortage.condition(step));
+        noticed
     }
 
     /// Judges this member's health, and tells the others.
@@ -339,12 +400,15 @@ impl SupervisorParts {
             .filter(|peer| peer.active && peer.gets_snapshot)
             .map(|peer| peer.id)
             .collect();
+        let mut low_disks = self.peers.with_low_disks();
+        low_disks.extend(replica.is_space_low.then_some(replica.id));
         let (vitals, remedies) = self.monitor.round(&MonitorInput {
             now,
             configuration: &replica.configuration,
             leader: replica.leader,
             in_touch: &in_touch,
             beyond_log: &beyond_log,
+            low_disks: &low_disks,
             first_entry: step.storage.first_entry,
             stages,
             staleness: self.probe.confirmed.map(|began| now.since(began)),
@@ -355,7 +419,7 @@ impl SupervisorParts {
         });
         self.conditions.note_flushes(now, stages[Stage::Log as usize]);
         self.state.members = self.peers.news(step);
-        self.state.noticed = self.conditions.noticed(step, &self.repair, &self.peers, &self.records.record);
+        self.state.noticed = self.noticed(step);
         let health = Box::new((
             vitals,
             self.conditions.of_member(replica, &self.state.noticed, self.peers.unheard(now)),
@@ -386,9 +450,10 @@ impl SupervisorParts {
 
     fn advise(&mut self, step: &mut Step<'_>) {
         let mut stateless = self.peers.stateless();
-        stateless.extend(self.repair.is_stateless.then_some(step.replica.id));
+        stateless.extend(self.repair.is_stateless().then_some(step.replica.id));
         let mut leaving = self.peers.leaving();
         leaving.extend(self.state.is_leaving.then_some(step.replica.id));
+        let of_leader = step.replica.leader.and_then(|id| self.peers.repair_news_of(id));
         let advice = Advice {
             sick: self.state.remedies.sick.clone(),
             stalled: self.state.remedies.stalled.clone(),
@@ -396,7 +461,9 @@ impl SupervisorParts {
             low_peers: self.peers.with_low_disks(),
             awaiting_state: self.peers.awaiting_state(),
             stateless,
-            holds_apply: self.repair.holds_apply,
+            holds_apply: self.repair.holds_apply(step),
+            snapshot_fits: shortage::snapshot_fits(step, &self.peers, self.conditions.survey.copy_bytes),
+            is_needed: of_leader.is_some_and(|news| news.needs_low_disks),
             covered_configuration: self.inquiry.covered_configuration.clone(),
         };
         if advice != self.advice {

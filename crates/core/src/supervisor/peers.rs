@@ -119,6 +119,20 @@ impl Peers {
         self.each(PeerRecord::repair)
     }
 
+    pub(super) fn repair_news_of(&self, id: NodeId) -> Option<&RepairNews> {
+        self.0.get(&id)?.repair()
+    }
+
+    /// Returns the member that could send this one a snapshot.
+    pub(super) fn source(&self, step: &Step<'_>) -> Option<NodeId> {
+        step.replica.leader.filter(|id| *id != step.replica.id && !self.stateless().contains(id))
+    }
+
+    /// Returns what that member offers.
+    pub(super) fn offer(&self, step: &Step<'_>) -> Option<&RepairNews> {
+        self.repair_news_of(self.source(step)?)
+    }
+
     pub(super) fn link(&self, id: NodeId) -> Option<&PeerLink> {
         self.0.get(&id).map(|peer| &peer.link)
     }

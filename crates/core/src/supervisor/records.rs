@@ -36,6 +36,10 @@ impl Records {
         self.record.note_contacts(&step.replica.configuration);
     }
 
+    pub(super) fn is_record_stored(&self) -> bool {
+        self.stored.1 == self.record
+    }
+
     pub(super) fn store(&mut self, step: &mut Step<'_>, notes: &Notes) {
         if step.timers.is_pending(Timer::Store, step.now) || self.storing.is_some() {
             return;

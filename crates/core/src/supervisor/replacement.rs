@@ -171,6 +171,19 @@ pub enum RepairGuard {
          serves, or else restore a backup"
     )]
     ValueLost,
+    #[error(
+        "an entry needs a value that neither its disk nor a member that responds supplies. Check its disk, and start the members that are down"
+    )]
+    ValueUnanswered,
+    #[error("no snapshot comes from the leader. The leader's log says why")]
+    NotSent,
+    #[error("it cannot store the record of its repairs. Check its disk")]
+    Unrecorded,
+    #[error(
+        "its disk has failed ({0}), and the cluster cannot do without it. Keep it running, bring back the other members, and then \
+         replace the disk"
+    )]
+    DiskFailing(String),
     #[error("another member is being added or replaced. Wait for it, or remove it")]
     Busy,
     #[error("it has too little disk space: a new copy needs {} MiB more. Enlarge the disk, or delete data that was set aside", .0.div_ceil(1 << 20))]

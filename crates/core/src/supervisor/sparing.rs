@@ -6,8 +6,6 @@
 use std::time::Duration;
 
 use crate::health::{Ailment, SLOW_FACTOR};
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
 use crate::raft::Configuration;
 use crate::types::NodeId;
 
@@ -45,27 +43,24 @@ pub(crate) enum Sacrifice<'a> {
     Vote { configuration: &'a Configuration, stays: &'a dyn Fn(NodeId) -> bool },
     /// Its copy of the data. It has asked the leader with `ticket`, and a leader that stays has `verified` all data since for that one.
     Copy { ticket: Option<u64>, verified: Option<u64> },
+    /// The entries that a follower with a low disk lacks. It then needs a snapshot of `copy_bytes`, and has reported `room_bytes`.
+    Entries { copy_bytes: Option<u64>, room_bytes: Option<u64> },
     /// The identity of a member that may be another process.
     Identity { is_own_address: bool, away_for: Duration, replace_after: Duration },
 }
 
 impl Sacrifice<'_> {
-    /// Returns whether the cluster can spare it.
-    pub(crate) fn is_allowed(self, planted: Planted) -> bool {
+    pub(super) fn can_be_spared(self) -> bool {
         match self {
-            Self::Clients { own, other } => {
-                other.is_some_and(|other| other < own || StatePlant::RelyOnUnfit.is_in(planted))
+            Self::Clients { own, other } => other.is_some_and(|other| other < own),
+            Self::Leadership { stalled_ms, successor_ms } => {
+                successor_ms.is_some_and(|ms| ms <= stalled_ms / SLOW_FACTOR)
             }
-            Self::Leadership { stalled_ms, successor_ms } => match successor_ms {
-                Some(successor_ms) => successor_ms <= stalled_ms / SLOW_FACTOR,
-                None => StatePlant::IdleSuccessor.is_in(planted),
-            },
             Self::Vote { configuration, stays } => configuration.has_quorum(stays),
-            Self::Copy { ticket, verified } => {
-                (ticket.is_some() && ticket == verified) || StatePlant::DiscardUnverified.is_in(planted)
-            }
+            Self::Copy { ticket, verified } => ticket.is_some() && ticket == verified,
+            Self::Entries { copy_bytes, room_bytes } => copy_bytes.is_some() && copy_bytes <= room_bytes,
             Self::Identity { is_own_address, away_for, replace_after } => {
-                is_own_address || away_for >= replace_after || StatePlant::CopyReplacesAtOnce.is_in(planted)
+                is_own_address || away_for >= replace_after
             }
         }
     }

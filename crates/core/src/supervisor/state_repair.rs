@@ -1,5 +1,12 @@
-//! How a running member gets a new state: it keeps voting, asks the leader for a snapshot, and makes room for one if it must.
-//! [`raft`](crate::raft) does the rest.
+//! How a running member gets a new state: it keeps voting, and asks the leader for a snapshot. [`raft`](crate::raft) does the rest.
+//!
+//! ```text
+//! Applying ◀──▶ Held ──▶ Asking ──▶ Recording ──▶ Installing ──▶ Applying
+//!                         ▲  ▼
+//!                        Barred
+//! ```
+//!
+//! A replica that starts without a state begins at `Asking`. From there on, it turns clients away and shows `state_damaged`.
 
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -8,14 +15,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::peers::Peers;
-use super::sparing::Sacrifice;
-use super::timers::{
-    NO_ROOM_AFTER, PATIENCE, REFUSAL_VALID_FOR, REPLAY_PATIENCE, REREAD_INTERVAL, ROOM_INTERVAL, Timer,
-};
-use super::{Action, Ending, Errand, RepairGuard, Step};
+use super::records::Records;
+use super::timers::{PATIENCE, REPLAY_PATIENCE, REREAD_INTERVAL};
+use super::{Action, Ending, Ration, Recovery, RepairGuard, SnapshotGate, Step};
 use crate::health::{RepairKind, RepairRecord, Stage};
 use crate::kv::internal::{ApplyHold, GIVE_UP_DISK_AFTER, PeerSearch, ValueFault};
-use crate::plant::internal::StatePlant;
 use crate::raft::Settings;
 use crate::types::{Instant, LogIndex, NodeId};
 
@@ -31,7 +35,13 @@ pub(crate) struct RepairNews {
     /// It would fit in its place. The number tells this request for a verification from earlier ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) ticket: Option<u64>,
-    /// What a copy of the state takes, while a member lacks room.
+    /// The largest snapshot that it could take, while its disk is low.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) room_bytes: Option<u64>,
+    /// This leader gets no further unless the followers with low disks catch up.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) needs_low_disks: bool,
+    /// What a copy of the state takes, while a member lacks room or a state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) copy_bytes: Option<u64>,
     /// The tickets for which all data has been read and verified.
@@ -39,196 +49,170 @@ pub(crate) struct RepairNews {
     pub(super) verified: BTreeMap<NodeId, u64>,
 }
 
-#[expect(clippy::struct_excessive_bools, reason = "any of them can be so at once")]
-pub(super) struct StateRepair {
-    is_enabled: bool,
-    stall_timeout: Duration,
-    pub(super) is_stateless: bool,
-    pub(super) holds_apply: bool,
-    /// What keeps a member that cannot apply from being repaired.
-    pub(super) blocked: Option<RepairGuard>,
-    pub(super) request: RepairNews,
-    /// The applied index, and since when it has been that, or all that is committed.
-    progress: (LogIndex, Instant),
-    held_since: Option<Instant>,
-    /// When this member last knew of one that has a state.
-    source_seen_at: Instant,
-    is_rereading: bool,
-    room: RoomShortage,
+/// Each one but the first becomes `repair_blocked` if it lasts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum RepairPhase {
+    Applying,
+    /// An entry waits for a value, until the disk or a peer supplies it, or the peers have compacted it.
+    Held,
+    /// Until a snapshot has arrived whole.
+    Asking,
+    /// Until the guard no longer holds.
+    Barred(RepairGuard),
+    /// Until the attempt is stored, so that a crash cannot reset the daily limit.
+    Recording,
+    /// Until apply loads a snapshot. It keeps asking, because the core may find this one outdated.
+    Installing,
 }
 
-#[derive(Default)]
-struct RoomShortage {
-    refused: u64,
-    /// The first and the latest refusal of a snapshot since apply last got further.
-    refusals: Option<(Instant, Instant)>,
-    /// The space beyond the reserve that deleting the state would leave.
-    without_state_bytes: Option<u64>,
-    is_measuring: bool,
-    said: Option<std::mem::Discriminant<RepairGuard>>,
+pub(super) struct StateRepair {
+    stall_timeout: Duration,
+    phase: RepairPhase,
+    /// When the phase began, or a chunk of a snapshot last came.
+    moved_at: Instant,
+    chunks: u64,
+    /// The applied index, and since when it has been that, or all that is committed.
+    progress: (LogIndex, Instant),
+}
+
+/// Returns what forbids this member to replace its state.
+pub(super) fn guard_of(step: &Step<'_>, peers: &Peers, record: &RepairRecord) -> Option<RepairGuard> {
+    if record.is_used_up(RepairKind::Snapshot, step.steady_unix_ms) && !is_counted(step, record) {
+        return Some(RepairGuard::UsedUp);
+    }
+    // A faulty release could otherwise find damage everywhere.
+    peers.link(peers.source(step)?)?.has_other_version.then_some(RepairGuard::OtherVersion)
+}
+
+fn is_counted(step: &Step<'_>, record: &RepairRecord) -> bool {
+    record.open_attempt.is_some() && record.open_attempt == step.storage.stand_in
 }
 
 impl StateRepair {
-    pub(super) fn new(now: Instant, is_enabled: bool, raft: &Settings) -> Self {
+    pub(super) fn new(now: Instant, raft: &Settings) -> Self {
         Self {
-            is_enabled,
             stall_timeout: raft.disk_stall_timeout,
-            is_stateless: false,
-            holds_apply: false,
-            blocked: None,
-            request: RepairNews::default(),
+            phase: RepairPhase::Applying,
+            moved_at: now,
+            chunks: 0,
             progress: (LogIndex(0), now),
-            held_since: None,
-            source_seen_at: now,
-            is_rereading: false,
-            room: RoomShortage::default(),
         }
     }
 
-    pub(super) fn take_room(&mut self, step: &mut Step<'_>, free_bytes: i64, state_bytes: u64) {
-        self.room.is_measuring = false;
-        // Without a state, there is nothing to gain.
-        self.room.without_state_bytes =
-            Some(if state_bytes > 0 { state_bytes.saturating_add_signed(free_bytes) } else { 0 });
-        step.set(Timer::Room, ROOM_INTERVAL);
+    pub(super) fn step(&mut self, step: &mut Step<'_>, peers: &Peers, records: &mut Records) {
+        let (replica, storage) = (step.replica, step.storage);
+        if self.progress.0 != replica.applied || replica.applied >= replica.commit {
+            self.progress = (replica.applied, step.now);
+        }
+        let next = self.next_phase(step, peers, records);
+        if next != self.phase || storage.intake.chunks != self.chunks {
+            (self.phase, self.chunks, self.moved_at) = (next, storage.intake.chunks, step.now);
+        }
+        // With other voters, a member stays for its vote even then.
+        if let Some(hold) = self.final_hold(step).filter(|_| replica.is_sole_voter()) {
+            step.actions.push(Action::End(Ending::Unrepairable(hold, RepairGuard::TooFewVoters)));
+        }
     }
 
-    pub(super) fn step(&mut self, step: &mut Step<'_>, peers: &Peers, record: &RepairRecord) {
-        self.observe(step);
-        let source =
-            step.replica.leader.filter(|id| *id != step.replica.id && !peers.stateless().contains(id));
-        if source.is_some() || !self.is_stateless || !peers.with_state().is_empty() {
-            self.source_seen_at = step.now;
+    fn next_phase(&self, step: &Step<'_>, peers: &Peers, records: &mut Records) -> RepairPhase {
+        if !self.needs_state(step) {
+            records.record.open_attempt = None;
+            return if step.storage.hold.is_some() { RepairPhase::Held } else { RepairPhase::Applying };
         }
-        // A storage that all members share may have failed only while they started.
-        if !step.timers.is_pending(Timer::Reread, step.now)
-            && self.lacks_source(step)
-            && !std::mem::replace(&mut self.is_rereading, true)
-        {
-            step.start(Errand::Reread);
+        match (&self.phase, guard_of(step, peers, &records.record)) {
+            (RepairPhase::Recording, _) if !records.is_record_stored() => RepairPhase::Recording,
+            (RepairPhase::Recording | RepairPhase::Installing, _) => RepairPhase::Installing,
+            // A leader of another version sends a snapshot unasked if this log cannot go on without one.
+            (_, None | Some(RepairGuard::OtherVersion)) if step.storage.intake.is_whole => {
+                if !is_counted(step, &records.record) {
+                    records.record.add_snapshot_attempt(step.steady_unix_ms);
+                    records.record.open_attempt = step.storage.stand_in;
+                }
+                RepairPhase::Recording
+            }
+            (_, Some(guard)) => RepairPhase::Barred(guard),
+            (_, None) => RepairPhase::Asking,
         }
-        let guard = if record.is_used_up(RepairKind::Snapshot, step.steady_unix_ms) {
-            Some(RepairGuard::UsedUp)
-        } else {
-            // A faulty release could otherwise find damage everywhere.
-            source
-                .and_then(|id| peers.link(id))
-                .filter(|link| link.has_other_version)
-                .map(|_| RepairGuard::OtherVersion)
-        };
-        self.request.wants_state = self.is_stateless && guard.is_none();
-        let room_guard = self.make_room(step, peers, source, guard.clone());
-        self.blocked = match &step.storage.hold {
-            _ if self.is_stateless => guard
-                .or(room_guard)
-                .or((step.now.since(self.source_seen_at) > PATIENCE).then_some(RepairGuard::NoState)),
-            Some(ApplyHold::Value(error))
+    }
+
+    fn needs_state(&self, step: &Step<'_>) -> bool {
+        match &step.storage.hold {
+            Some(ApplyHold::NoState) => true,
+            // As long as no member has compacted the value, it is part of every snapshot, which could then not be sent either.
+            // A peer that fails to respond once does not bring it back.
+            Some(ApplyHold::Value(error)) => self.is_stateless() || error.search == PeerSearch::Compacted,
+            None => {
+                step.storage.damage.in_log
+                    && step.storage.stages[Stage::Apply as usize].waiting < REPLAY_PATIENCE
+                    && step.now.since(self.progress.1) >= REPLAY_PATIENCE
+            }
+        }
+    }
+
+    /// Returns what holds apply, if only a snapshot can end that.
+    pub(super) fn final_hold(&self, step: &Step<'_>) -> Option<ApplyHold> {
+        step.storage.hold.clone().filter(|hold| match hold {
+            ApplyHold::NoState => true,
+            ApplyHold::Value(error) => {
+                error.search != PeerSearch::Unanswered
+                    && (error.fault != ValueFault::Disk
+                        || step.now.since(self.moved_at) >= GIVE_UP_DISK_AFTER)
+            }
+        })
+    }
+
+    pub(super) fn is_stateless(&self) -> bool {
+        !matches!(self.phase, RepairPhase::Applying | RepairPhase::Held)
+    }
+
+    pub(super) fn wants_state(&self) -> bool {
+        self.is_stateless() && !matches!(self.phase, RepairPhase::Barred(_))
+    }
+
+    pub(super) fn holds_apply(&self, step: &Step<'_>) -> bool {
+        step.storage.hold.is_some()
+            || step.storage.stages[Stage::Apply as usize].waiting >= self.stall_timeout
+    }
+
+    /// Returns whether it has started without a state, and nothing of a snapshot comes. That others have a state is not enough: it
+    /// may be too old, or they may be unable to send it.
+    pub(super) fn is_unhelped(&self, step: &Step<'_>) -> bool {
+        step.storage.hold == Some(ApplyHold::NoState)
+            && (self.chunks == 0 || step.now.since(self.moved_at) >= REREAD_INTERVAL)
+    }
+
+    /// Returns what keeps the phase from ending.
+    pub(super) fn blocked(&self, step: &Step<'_>, peers: &Peers) -> Option<RepairGuard> {
+        match (&self.phase, &step.storage.hold) {
+            (RepairPhase::Applying, _) => None,
+            (RepairPhase::Barred(guard), _) => Some(guard.clone()),
+            (RepairPhase::Held, Some(ApplyHold::Value(error)))
                 if error.search == PeerSearch::Lost && error.fault != ValueFault::Disk =>
             {
                 Some(RepairGuard::ValueLost)
             }
-            _ => None,
+            _ if step.now.since(self.moved_at) <= PATIENCE => None,
+            (RepairPhase::Held, _) => Some(RepairGuard::ValueUnanswered),
+            (RepairPhase::Recording, _) => Some(RepairGuard::Unrecorded),
+            _ if peers.source(step).is_some() => Some(RepairGuard::NotSent),
+            _ => Some(RepairGuard::NoState),
+        }
+    }
+
+    pub(super) fn ration(&self, step: &Step<'_>, peers: &Peers) -> Ration {
+        let gate = match self.phase {
+            // Nothing more is written to a state that has failed.
+            _ if step.storage.failed_state.is_some() => SnapshotGate::Closed,
+            RepairPhase::Applying | RepairPhase::Held | RepairPhase::Installing => SnapshotGate::Open,
+            RepairPhase::Barred(RepairGuard::UsedUp) => SnapshotGate::Closed,
+            RepairPhase::Asking | RepairPhase::Barred(_) | RepairPhase::Recording => SnapshotGate::StageOnly,
         };
-        if let Some(hold) = step.storage.hold.as_ref().filter(|hold| self.is_hopeless(step, hold)) {
-            step.actions.push(Action::End(Ending::Unrepairable(hold.clone(), RepairGuard::TooFewVoters)));
-        }
-    }
-
-    fn lacks_source(&self, step: &Step<'_>) -> bool {
-        step.storage.hold == Some(ApplyHold::NoState)
-            && step.now.since(self.source_seen_at) >= REREAD_INTERVAL
-    }
-
-    /// The restart takes this member's vote away for a moment, but without a state anywhere, nobody is served anyway.
-    pub(super) fn end_reread(&mut self, step: &mut Step<'_>, is_readable: bool) {
-        self.is_rereading = false;
-        step.set(Timer::Reread, REREAD_INTERVAL);
-        if is_readable && self.lacks_source(step) {
-            step.actions.push(Action::End(Ending::Reopen));
-        }
-    }
-
-    fn observe(&mut self, step: &Step<'_>) {
-        let (now, replica, storage) = (step.now, step.replica, step.storage);
-        if self.progress.0 != replica.applied {
-            self.room.refusals = None;
-        }
-        if self.progress.0 != replica.applied || replica.applied >= replica.commit {
-            self.progress = (replica.applied, now);
-        }
-        if std::mem::replace(&mut self.room.refused, storage.refused_snapshots) != storage.refused_snapshots {
-            self.room.refusals = Some((self.room.refusals.map_or(now, |(first, _)| first), now));
-        }
-        self.room.refusals.take_if(|(_, latest)| now.since(*latest) > REFUSAL_VALID_FOR);
-
-        let waiting = storage.stages[Stage::Apply as usize].waiting;
-        self.held_since = storage.hold.as_ref().map(|_| self.held_since.unwrap_or(now));
-        self.holds_apply = storage.hold.is_some() || waiting >= self.stall_timeout;
-        self.is_stateless = match &storage.hold {
-            Some(ApplyHold::NoState) => true,
-            // As long as no member has compacted the value, it is part of every snapshot, which could then not be sent either.
-            // A peer that fails to respond once does not bring it back.
-            Some(ApplyHold::Value(error)) => self.is_stateless || error.search == PeerSearch::Compacted,
-            None => {
-                storage.damage.in_log
-                    && waiting < REPLAY_PATIENCE
-                    && now.since(self.progress.1) >= REPLAY_PATIENCE
-            }
+        let recovery = if self.is_stateless() {
+            let bytes = step.storage.intake.needed_bytes.or_else(|| peers.offer(step)?.copy_bytes);
+            bytes.map(|bytes| Recovery::Snapshot { bytes })
+        } else {
+            self.holds_apply(step).then_some(Recovery::Replay)
         };
-    }
-
-    /// Returns whether apply can never go on. With other voters, a member stays for its vote even then.
-    fn is_hopeless(&self, step: &Step<'_>, hold: &ApplyHold) -> bool {
-        let configuration = &step.replica.configuration;
-        let is_alone = configuration.is_voter(step.replica.id)
-            && configuration.other_voters(step.replica.id).next().is_none();
-        let held_for = self.held_since.map(|since| step.now.since(since)).unwrap_or_default();
-        let is_lost = match hold {
-            ApplyHold::NoState => true,
-            ApplyHold::Value(error) => {
-                error.search != PeerSearch::Unanswered
-                    && (error.fault != ValueFault::Disk || held_for >= GIVE_UP_DISK_AFTER)
-            }
-        };
-        is_lost && (is_alone || StatePlant::ExitWithoutState.is_in(step.planted))
-    }
-
-    /// Has the state deleted if the leader's would fit only in its place. Returns what forbids that.
-    fn make_room(
-        &mut self,
-        step: &mut Step<'_>,
-        peers: &Peers,
-        source: Option<NodeId>,
-        guard: Option<RepairGuard>,
-    ) -> Option<RepairGuard> {
-        let is_resting = step.timers.is_pending(Timer::Room, step.now);
-        self.request.lacks_room = self.is_enabled
-            && self.room.refusals.is_some_and(|(first, _)| step.now.since(first) >= NO_ROOM_AFTER);
-        if !self.request.lacks_room {
-            (self.request.ticket, self.room.without_state_bytes, self.room.said) = (None, None, None);
-            return None;
-        }
-        if !is_resting && !std::mem::replace(&mut self.room.is_measuring, true) {
-            step.start(Errand::MeasureRoom);
-        }
-        let offer = peers.repair_news().find(|(id, _)| Some(*id) == source).map(|(_, offer)| offer);
-        let missing =
-            offer.and_then(|offer| Some(offer.copy_bytes?.saturating_sub(self.room.without_state_bytes?)));
-        let guard = guard.or(missing.filter(|missing| *missing > 0).map(RepairGuard::NoRoom));
-        if let Some(guard) = &guard {
-            self.request.ticket = None;
-            if self.room.said.replace(std::mem::discriminant(guard)) != self.room.said {
-                step.actions
-                    .push(Action::Warn(format!("this member keeps its outdated state, because {guard}")));
-            }
-        } else if let Some(offer) = offer.filter(|_| missing.is_some()) {
-            let ticket = Some(*self.request.ticket.get_or_insert(step.now.0));
-            if (Sacrifice::Copy { ticket, verified: offer.verified.get(&step.replica.id).copied() })
-                .is_allowed(step.planted)
-            {
-                step.actions.push(Action::End(Ending::MakeRoom));
-            }
-        }
-        guard
+        Ration { gate, recovery }
     }
 }

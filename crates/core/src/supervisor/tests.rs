@@ -49,7 +49,12 @@ struct Script {
     is_intact: bool,
     /// Whether states that could not be read now can.
     is_readable: bool,
+    room: RoomMeasure,
     raised_at: Option<Instant>,
+}
+
+fn fault() -> DiskFault {
+    DiskFault { operation: "write", path: "values".into(), what: "I/O error".into() }
 }
 
 fn start(id: NodeId, configuration: &Arc<Configuration>, unix_ms: u64) -> Played {
@@ -82,6 +87,7 @@ fn start(id: NodeId, configuration: &Arc<Configuration>, unix_ms: u64) -> Played
         listed: Some(Vec::new()),
         notes: Notes::default(),
         record: RepairRecord::default(),
+        earlier: EarlierStarts { fault: Some(fault()), reopenings: 0 },
     };
     let supervisor = Supervisor::new(Instant(0), unix_ms, start);
     Played {
@@ -109,6 +115,7 @@ impl Script {
             unix_ms,
             is_intact: true,
             is_readable: false,
+            room: RoomMeasure { free_bytes: 10, state_bytes: 90, ..RoomMeasure::default() },
             raised_at: None,
         };
         script.pass(10);
@@ -142,7 +149,7 @@ impl Script {
             link_to: &|_| link.clone(),
         };
         // So a refusal, once it has begun, repeats itself.
-        own.storage.refused_snapshots += own.storage.refused_snapshots.min(1);
+        own.storage.intake.refused += own.storage.intake.refused.min(1);
         for action in own.supervisor.step(self.now, &measured, std::mem::take(&mut own.news)) {
             match action {
                 Action::Post(bulletin) => {
@@ -157,9 +164,9 @@ impl Script {
                     own.news.push(News::Surveyed(Survey { copy_bytes: Some(100), ..Survey::default() }));
                 }
                 Action::Errand(Errand::Verify) => own.news.push(News::Verified(self.is_intact)),
-                Action::Errand(Errand::Reread) => own.news.push(News::Reread(self.is_readable)),
+                Action::Errand(Errand::Reread(_)) => own.news.push(News::Reread(self.is_readable)),
                 Action::Errand(Errand::MeasureRoom) => {
-                    own.news.push(News::RoomMeasured { free_bytes: 10, state_bytes: 90 });
+                    own.news.push(News::RoomMeasured(Some(self.room.clone())));
                 }
                 _ => {}
             }
@@ -210,7 +217,7 @@ fn a_clock_that_is_stepped_does_not_close_the_rollback_window() {
 #[test]
 fn a_state_is_deleted_for_a_snapshot_only_after_the_leader_has_verified_its_own() {
     let mut script = current();
-    (script.is_intact, script.members[2].storage.refused_snapshots) = (false, 1);
+    (script.is_intact, script.members[2].storage.intake.refused) = (false, 1);
     script.pass(60);
     assert_eq!(script.have_ended(), [false; 3]);
     script.is_intact = true;
@@ -236,14 +243,16 @@ fn a_failed_disk_ends_its_member_only_if_the_others_stay_and_form_a_quorum() {
 }
 
 #[test]
-fn the_only_member_with_a_state_stays_despite_a_failed_disk_and_is_known_to_have_one() {
+fn the_only_member_with_a_state_stays_despite_a_failed_disk_and_the_others_do_not_wait_for_it() {
     let mut script = current();
     script.members[..2].iter_mut().for_each(|member| member.storage.hold = Some(ApplyHold::NoState));
     script.members[2].storage.failed_disk =
         Some(ValueError::new(Path::new("values"), ValueFault::Disk, "I/O error"));
-    script.is_readable = true;
     script.pass(60);
-    assert_eq!((script.have_ended(), script.finds(FindingCode::RepairBlocked)), ([false; 3], false));
+    assert_eq!((script.have_ended(), script.finds(FindingCode::RepairBlocked)), ([false; 3], true));
+    script.is_readable = true;
+    script.pass(5);
+    assert_eq!(script.have_ended(), [true, true, false]);
 }
 
 #[test]
@@ -259,4 +268,31 @@ fn members_without_a_state_stay_for_their_votes_and_say_why_nobody_can_help() {
     script.is_readable = true;
     script.pass(5);
     assert!(script.members.iter().all(|member| matches!(member.ending, Some(Ending::Reopen))));
+}
+
+#[test]
+fn a_failed_checkpoint_ends_a_member_that_can_be_spared_and_restarts_a_needed_one_once_its_files_work() {
+    let mut script = current();
+    script.members[2].storage.failed_state = Some(fault());
+    script.pass(10);
+    assert!(matches!(script.members[2].ending, Some(Ending::DiskFailed(_))));
+    script.members[1].storage.failed_state = Some(fault());
+    script.pass(60);
+    assert_eq!((script.have_ended(), script.finds(FindingCode::RepairBlocked)), ([false, false, true], true));
+    script.is_readable = true;
+    script.pass(5);
+    assert!(matches!(script.members[1].ending, Some(Ending::Reopen)));
+}
+
+#[test]
+fn a_member_without_room_for_a_snapshot_says_so_and_names_the_copies_that_take_it() {
+    let mut script = current();
+    (script.room.free_bytes, script.room.set_aside) = (9, vec![("data.damaged-state".into(), 3 << 20)]);
+    (script.members[2].replica.is_space_low, script.members[2].storage.intake.refused) = (true, 1);
+    script.pass(20);
+    assert_eq!((script.have_ended(), script.finds(FindingCode::RepairBlocked)), ([false; 3], true));
+    let leader = &script.members[0];
+    let report = leader.state.assess("0", &leader.replica, &Survey::default(), script.unix_ms);
+    let low = report.findings.iter().find(|finding| finding.code == "disk_low").unwrap();
+    assert!(format!("{low:?}").contains("takes 3 MiB: data.damaged-state"), "{low:?}");
 }

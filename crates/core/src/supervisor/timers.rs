@@ -42,7 +42,7 @@ pub(super) const LATCH_INTERVAL: Duration = millis(5_000);
 pub(super) const LEAVE_NOTICE: Duration = millis(5_000);
 /// The same after the others could not spare it. Failed reads are tried again within less, so errors that all had are seen to end.
 pub(super) const RENEWED_LEAVE_NOTICE: Duration = millis(12_000);
-/// Between two looks at a state that could not be read, while no member has another.
+/// Between two looks at files that have failed.
 pub(super) const REREAD_INTERVAL: Duration = millis(2_000);
 /// If apply gets no further for so long although it is idle, it cannot read the damaged log.
 pub(super) const REPLAY_PATIENCE: Duration = millis(5_000);
@@ -50,6 +50,8 @@ pub(super) const REPLAY_PATIENCE: Duration = millis(5_000);
 pub(super) const NO_ROOM_AFTER: Duration = millis(10_000);
 /// Longer than the leader's pause between two attempts.
 pub(super) const REFUSAL_VALID_FOR: Duration = millis(15_000);
+/// Entries that are uncommitted for so long wait for the followers with low disks, if there are any.
+pub(super) const COMMIT_PATIENCE: Duration = millis(1_000);
 pub(super) const ROOM_INTERVAL: Duration = millis(2_000);
 /// For how long a verification counts, and how long after a failed one the next begins. Each one reads all values.
 pub(super) const VERIFICATION_VALID_FOR: Duration = millis(10_000);

@@ -85,7 +85,7 @@ impl Verification {
 
     /// Adds what this member offers to its own `request`.
     pub(super) fn offer(&self, peers: &Peers, copy_bytes: Option<u64>, request: &RepairNews) -> RepairNews {
-        let is_asked = peers.repair_news().any(|(_, news)| news.lacks_room);
+        let is_asked = peers.repair_news().any(|(_, news)| news.lacks_room) || !peers.stateless().is_empty();
         RepairNews { copy_bytes: copy_bytes.filter(|_| is_asked), verified: self.verified(), ..*request }
     }
 }

@@ -91,7 +91,15 @@ impl LifecycleOps<'_> {
             return Ok(());
         };
         // This is rare. The box keeps the future of each request small.
-        Box::pin(running.replica.read_barrier(left(deadline)?)).await.map_err(read_refused)?;
+        let allowed = left(deadline)?;
+        Box::pin(async {
+            tokio::select! {
+                biased;
+                error = self.0.oversight.turned_away() => Err(error),
+                confirmed = running.replica.read_barrier(allowed) => confirmed.map_err(read_refused),
+            }
+        })
+        .await?;
         self.0.oversight.complete();
         Ok(())
     }
@@ -144,12 +152,13 @@ impl LifecycleOps<'_> {
         self.0.rules.waits_until_ready && !*self.0.lifecycle.has_started.borrow()
     }
 
-    /// Waits until this node has been ready once. Fails at `deadline`, or when the node stops.
+    /// Waits until this node has been ready once. Fails at `deadline`, or when the node stops or turns clients away.
     pub(crate) async fn await_start(self, deadline: Instant) -> Result<(), RequestError> {
         let mut has_started = self.0.lifecycle.has_started.subscribe();
         let is_open = tokio::select! {
             started = timeout_at(deadline, has_started.wait_for(|has| *has)) => started.is_ok(),
             () = self.stopping() => false,
+            error = self.0.oversight.turned_away() => return Err(error),
         };
         is_open.then_some(()).ok_or_else(|| not_yet(self.0.health().reasons_now().join("; ")))
     }

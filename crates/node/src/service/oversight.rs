@@ -157,6 +157,11 @@ impl Oversight {
         self.check_fit().map_err(|error| RequestError { failure: RequestFailure::WriteTurnedAway, ..error })
     }
 
+    /// As [`Oversight::unfit`], for a request of which nothing is done yet. So even a write may be repeated elsewhere.
+    pub(crate) async fn turned_away(&self) -> RequestError {
+        RequestError { failure: RequestFailure::WriteTurnedAway, ..self.unfit().await }
+    }
+
     /// Completes with the error of [`Oversight::check_fit`], once there is one.
     pub(crate) async fn unfit(&self) -> RequestError {
         let mut states = self.state.subscribe();

@@ -51,6 +51,8 @@ pub struct Apply {
     /// Leads to the replica's repairs, if they are on.
     cache: Option<Arc<ValueCache>>,
     standing: ApplyStanding,
+    /// What the replay has applied, and found no room for. The checkpointer begins with it.
+    pub(super) unwritten: Option<Vec<StateRecord>>,
 }
 
 /// Whether the state follows the entries.
@@ -151,6 +153,7 @@ impl Apply {
             interrupted: None,
             cache: None,
             standing: ApplyStanding::Current,
+            unwritten: None,
         }
     }
 

@@ -21,6 +21,8 @@ use crate::types::{Instant, LeaseId, LogPosition};
 const RECORDS_MAX: usize = 65_536;
 /// The same in bytes.
 const RECORDS_BYTES_MAX: usize = 16 << 20;
+/// The same while the disk has no room for them.
+const WAITING_BYTES_MAX: usize = 4 * RECORDS_BYTES_MAX;
 /// Between two checkpoints a rewrite writes at least one piece, and one more for each so many bytes of the first one:
 /// four times as fast as the state grows, so that it ends while writes come without a pause, and history stays in
 /// proportion to what is alive.
@@ -156,19 +158,19 @@ impl Checkpointer {
     }
 
     /// Whether something must be written before more is taken. While the disk has no room, more is taken all the
-    /// same: apply must not wait for room, and a node that is short of space takes no more entries.
+    /// same, so that apply goes on until the log has stopped growing. But the log may already hold more than fits into memory.
     fn is_full(&self) -> bool {
         // Each piece of a rewrite makes room for its share of changes. Otherwise apply would wait for all pieces at once.
         let owed_bytes = if self.is_rewriting { self.pieces_owed as usize * BYTES_PER_PIECE } else { 0 };
         let is_much = self.records.len() >= RECORDS_MAX || self.held_bytes + owed_bytes >= RECORDS_BYTES_MAX;
-        self.view.is_some() || (is_much && !self.is_short)
+        self.view.is_some() || if self.is_short { self.held_bytes >= WAITING_BYTES_MAX } else { is_much }
     }
 
     fn is_due_early(&self) -> bool {
-        self.is_full() || (self.bytes >= Self::DUE_BYTES && !self.is_short)
+        self.view.is_some() || (!self.is_short && (self.is_full() || self.bytes >= Self::DUE_BYTES))
     }
 
-    fn take(&mut self, changes: BatchChanges) {
+    pub(super) fn take(&mut self, changes: BatchChanges) {
         if changes.installed {
             self.records.clear();
             self.lease_places.clear();
@@ -263,7 +265,7 @@ pub trait CheckpointWork {
     /// is one to do: writes a piece of a rewrite, or a checkpoint, whose position it returns.
     ///
     /// # Errors
-    /// The state could not be written: the process must stop.
+    /// The state could not be written: nothing more may be, until it is opened again.
     fn work_on(
         &mut self,
         now: Instant,
@@ -278,6 +280,10 @@ pub trait CheckpointWork {
     /// Returns what the state's records took, as of the latest changes.
     #[must_use]
     fn live_bytes(&self) -> u64;
+
+    /// Returns whether the newest checkpoint found no room.
+    #[must_use]
+    fn lacks_room(&self) -> bool;
 }
 
 impl CheckpointWork for Checkpointer {
@@ -317,6 +323,10 @@ impl CheckpointWork for Checkpointer {
 
     fn live_bytes(&self) -> u64 {
         self.live_bytes
+    }
+
+    fn lacks_room(&self) -> bool {
+        self.is_short
     }
 }
 

@@ -237,3 +237,9 @@ pub fn log_surplus<F: Files, S: CheckpointStore>(log: &ReplicaLog<F, S>) -> (Log
     let closed = log.wal.before_active();
     (if log.trailing_bytes == 0 { closed } else { log.wal.before_newest(log.trailing_bytes) }, closed)
 }
+
+/// Returns by how many bytes the log grows at a time.
+#[must_use]
+pub fn segment_bytes<F: Files, S: CheckpointStore>(log: &ReplicaLog<F, S>) -> u64 {
+    log.wal.segment_bytes().into()
+}

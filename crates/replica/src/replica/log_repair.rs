@@ -34,7 +34,7 @@ pub struct LogCondition {
     pub damaged: usize,
     /// Damaged segments that have gone since the last call.
     pub dropped: usize,
-    /// For the core: see [`DiskRoom`](crate::raft::internal::DiskRoom).
+    /// For the core: see [`DiskFacts`](crate::raft::internal::DiskFacts).
     pub damaged_through: LogIndex,
 }
 

@@ -42,16 +42,16 @@ pub mod internal {
     pub use super::apply::{BatchApply, BatchOutput};
     pub use super::archive::replay::PageReplay;
     pub use super::checkpointer::{BatchChanges, CheckpointWork};
-    pub use super::log::{TRAILING_BYTES, log_surplus, set_trailing_bytes};
+    pub use super::log::{TRAILING_BYTES, log_surplus, segment_bytes, set_trailing_bytes};
     pub use super::log_repair::{LogCondition, note_log_failure, tend_log};
     pub use super::retention::{HistoryCut, TwoQuotas};
-    pub use super::room::{RoomGauge, RoomReading, frees_space, quota_of_volume, volume_bytes};
+    pub use super::room::{frees_space, quota_of_volume, volume_bytes};
     pub use super::routing::heed;
     pub use super::shared_store::on_compacted_history;
     pub use super::snapshot::incoming::NoStaging;
-    pub use super::snapshot::receiving::{expected_disk_bytes, set_replaced_bytes};
+    pub use super::snapshot::receiving::{expected_disk_bytes, intake, set_gate, set_replaced_bytes};
     pub use super::start::{ReplicaParts, StartSettings, recover_on_disk, start_replica};
     pub use super::turn::upkeep::{
-        note_refused, request_upkeep, set_disk_room, set_pre_vote, set_wall_clock,
+        Circumstances, note_refused, request_upkeep, set_circumstances, set_pre_vote, set_wall_clock,
     };
 }

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::admission;
+use super::turn::upkeep::Circumstances;
 use crate::kv::internal::WallTime;
-use crate::raft::internal::{DiskRoom, apply_ahead_of_flush, set_room, settled_index};
+use crate::raft::internal::{
+    DiskFacts, apply_ahead_of_flush, set_advice, set_disk, set_watched, settled_index,
+};
 use crate::raft::{
     AdminRefusal, ApplyInput, Effect, Event, HaltReason, LogInput, Message, Observation, Raft, Refusal,
 };
@@ -99,12 +102,14 @@ impl Core {
         }
     }
 
-    pub(super) fn set_room(&mut self, now: Instant, room: DiskRoom, out: &mut CoreOutput) {
+    pub(super) fn set_circumstances(&mut self, now: Instant, known: Circumstances, out: &mut CoreOutput) {
         let mut effects = Vec::new();
-        set_room(
+        set_watched(&mut self.raft, known.watched);
+        set_advice(&mut self.raft, now, known.advice);
+        set_disk(
             &mut self.raft,
             now,
-            DiskRoom { frees_space: super::room::frees_space, ..room },
+            DiskFacts { frees_space: super::room::frees_space, ..known.disk },
             &mut effects,
         );
         for effect in effects {

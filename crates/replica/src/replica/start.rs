@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use super::apply::BatchApply;
 use super::recovery::{RecoveredReplica, RecoveryError, StoredReplica, recover};
 use super::snapshot::{Receiving, Shelf};
 use super::turn::{Credits, Dispatcher, LaneLimits, Waiters};
@@ -72,13 +73,16 @@ pub fn start_replica<F: Files, S: CheckpointStore, W: Waiters>(
     settings: StartSettings,
     now: Instant,
 ) -> ReplicaParts<F, S, W> {
-    let RecoveredReplica { mut core, mut log, apply, store, state, shelf, .. } = recovered;
+    let RecoveredReplica { mut core, mut log, mut apply, store, state, shelf, .. } = recovered;
     let StartSettings { first_id, credits, lanes, checkpoint_interval, disk_reserve_bytes } = settings;
     let file_bytes = value_file_bytes(disk_reserve_bytes);
     state.lock().unwrap_or_else(PoisonError::into_inner).set_disk_limits(disk_reserve_bytes, file_bytes);
     let cache = state.lock().unwrap_or_else(PoisonError::into_inner).value_cache();
     log.repair.is_enabled = cache.is_some_and(|cache| cache.repairs.is_enabled());
     let mut checkpointer = Checkpointer::new(now, checkpoint_interval, apply.view_wanted());
+    if let Some(records) = apply.unwritten.take() {
+        checkpointer.take(apply.batch_changes(records, false));
+    }
     let settled = core.apply_ahead();
     if !StatePlant::CheckpointAheadOfLog.is_in(core.raft().settings().rules.into()) {
         checkpointer.stay_behind(settled);

@@ -4,6 +4,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use kuberaft_core::internal::DiskFault;
 use rustix::process::{getegid, geteuid};
 
 use super::data_dir::Place;
@@ -232,6 +233,13 @@ impl From<crate::kv::internal::ValueError> for StorageError {
         }
         Self::damaged(&error.path, error.what)
     }
+}
+
+/// Returns an error of the disk as the supervisor takes it.
+#[must_use]
+pub fn disk_fault(error: &StorageError) -> Option<DiskFault> {
+    let StorageError::Disk { operation, path, source } = error else { return None };
+    Some(DiskFault { operation, path: path.clone(), what: source.to_string() })
 }
 
 #[cfg(test)]

@@ -55,6 +55,7 @@ pub mod internal {
     pub use super::data_dir::log_place::{find_log, place_log, refuse_lost_data};
     pub use super::data_dir::member_mark::mark_as_member;
     pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
+    pub use super::error::disk_fault;
     pub use super::pace::pause_after;
     pub use super::state::internal::{CheckpointStore, StagingArea};
     pub use super::wal::salvage::salvage_log;

@@ -2,18 +2,22 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError, bounded};
 use kuberaft_core::internal::Stage;
 
 use super::clock::now;
 use super::messages::Completion;
+use super::repair_thread::Caretaker;
 use super::room::SharedRoom;
 use super::shutdown::ReplicaFailure;
+use super::snapshots::SnapshotInbox;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
 use crate::replica::Checkpointer;
 use crate::replica::internal::{BatchChanges, CheckpointWork};
+use crate::storage::files::Files;
 use crate::storage::internal::CheckpointStore;
 use crate::time_slice;
 use crate::types::Instant;
@@ -26,6 +30,8 @@ const TAKEN_MAX: usize = 1024;
 /// Bytes that may wait in the queue; one batch always fits. Apply waits while there are more, which the core sees as
 /// entries that are committed and not applied.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// A checkpointer without room may take nothing more, and its full queue would then keep this thread busy.
+const NO_ROOM_PAUSE: Duration = Duration::from_millis(20);
 
 /// One store's part in the gauge of all that is stored.
 pub(super) struct SizeGauge<'a> {
@@ -152,13 +158,31 @@ impl ChangesOut {
 /// it is held for one checkpoint or for one piece of a rewrite.
 pub(super) type SharedState<S> = Arc<Mutex<S>>;
 
-/// Runs until apply drops the queue; then writes what is left.
-pub(super) fn run<S: CheckpointStore>(
+/// The thread's whole life.
+pub(super) fn run_supervised<F: Files, S: CheckpointStore>(
+    checkpointer: Checkpointer,
+    changes: &ChangesOut,
+    done: &Sender<Completion>,
+    snapshots: &SnapshotInbox<S>,
+    care: &Caretaker<F, S>,
+) -> Result<(), ReplicaFailure> {
+    let goes_on = |lacks_room: bool| {
+        snapshots.expire();
+        care.room.lacks_room.store(lacks_room, Ordering::Relaxed);
+        // Apply may be waiting for this thread, and the log has all that is left.
+        !lacks_room || care.waits(NO_ROOM_PAUSE)
+    };
+    run(checkpointer, &care.state, changes, (done, &care.room), goes_on, &care.metrics)
+        .inspect_err(|failure| care.outlast(failure))
+}
+
+/// Runs until apply drops the queue; then writes what is left. `goes_on` is told after each round whether a checkpoint lacks room.
+fn run<S: CheckpointStore>(
     mut checkpointer: Checkpointer,
     state: &SharedState<S>,
     changes: &ChangesOut,
     (done, room): (&Sender<Completion>, &SharedRoom),
-    every_round: impl Fn(),
+    goes_on: impl Fn(bool) -> bool,
     metrics: &Metrics,
 ) -> Result<(), ReplicaFailure> {
     time_slice::lengthen();
@@ -199,10 +223,9 @@ pub(super) fn run<S: CheckpointStore>(
             // Fails only if the core has stopped, which needs no log any more.
             let _ = done.send(Completion::Event(Event::SnapshotTaken { position }));
         }
-        if is_last {
+        if is_last || !goes_on(checkpointer.lacks_room()) {
             return Ok(());
         }
-        every_round();
     }
 }
 

@@ -19,7 +19,7 @@ use super::shutdown::ReplicaFailure;
 use super::{ReplicaStatus, Send, clock};
 use crate::metrics::MutexMeter;
 use crate::raft::{self, HaltReason, PeerStatus, RoleName};
-use crate::replica::internal::{note_refused, request_upkeep, set_disk_room, set_wall_clock};
+use crate::replica::internal::{note_refused, request_upkeep, set_circumstances, set_wall_clock};
 use crate::replica::turn::{ApplyJob, Dispatcher, End, Task};
 use crate::supervision::Beat;
 use crate::time_slice;
@@ -301,7 +301,7 @@ impl CoreTurns {
     fn turn(&mut self, offered: Offered) -> Option<Result<(), ReplicaFailure>> {
         let CoreQueues { done, messages, requests, .. } = &self.queues;
         if let Some((room, is_tick_due)) = self.queues.room.take() {
-            set_disk_room(&mut self.dispatcher, clock::now(), room);
+            set_circumstances(&mut self.dispatcher, clock::now(), room);
             for peer in self.queues.room.take_refused() {
                 note_refused(&mut self.dispatcher, clock::now(), peer);
             }

@@ -1,5 +1,6 @@
 //! Gives the parts of a replica their threads, and connects them with queues.
 
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -22,7 +23,7 @@ use crate::kv::internal::stored_bytes;
 use crate::metrics::Metrics;
 use crate::replica::Apply;
 use crate::replica::SharedStore;
-use crate::replica::internal::{ReplicaParts, StartSettings, start_replica};
+use crate::replica::internal::{ReplicaParts, StartSettings, segment_bytes, start_replica};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::{Credits, LaneLimits};
 use crate::storage::files::{Files, OsFiles};
@@ -168,13 +169,13 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
     let (send, send_snapshot) = (samples.of_messages(send), samples.of_snapshots(send_snapshot));
 
+    room.segment_bytes.store(segment_bytes(&log), Ordering::Relaxed);
     let watch = FreeSpaceWatch::new(settings.disk_reserve_bytes, free_bytes, room.clone(), &metrics);
     let space_lives = watch_space(&mut threads, watch, (&state, &apply), done_in.clone())?;
     threads.spawn("checkpoint", {
-        let (done, metrics, room) = (done_in.clone(), metrics.clone(), room.clone());
-        let every_round = move || snapshots.expire();
+        let (done, caretaker) = (done_in.clone(), Arc::clone(&keeper));
         // All of its work is the disk's.
-        move |_| checkpoint::run(checkpointer, &state, &changes, (&done, &room), every_round, &metrics)
+        move |_| checkpoint::run_supervised(checkpointer, &changes, &done, &snapshots, &caretaker)
     })?;
     let waiting = metrics.queue_length.with_label_values(&["segments"]);
     threads.spawn("segments", move |_| segments_thread::run(&segments, &waiting))?;

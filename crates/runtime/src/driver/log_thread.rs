@@ -85,7 +85,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         }
         let found = log_surplus(&log);
         if surplus.replace(found) != Some(found) {
-            room.change(|room| (room.surplus_through, room.closed_through) = found);
+            room.change(|room| (room.disk.surplus_through, room.disk.closed_through) = found);
         }
         let mut events = out.events;
         for (to, message) in out.sends {

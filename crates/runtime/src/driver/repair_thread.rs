@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
-use kuberaft_core::internal::RepairKind;
+use kuberaft_core::internal::{RepairKind, Stage};
 
 use super::clock;
 use super::room::SharedRoom;
@@ -16,7 +16,7 @@ use crate::replica::internal::{note_log_failure, tend_log};
 use crate::replica::{ReplicaLog, SharedStore};
 use crate::storage::StorageError;
 use crate::storage::files::Files;
-use crate::storage::internal::{CheckpointStore, SegmentCheck, segment_checks};
+use crate::storage::internal::{CheckpointStore, SegmentCheck, disk_fault, segment_checks};
 use crate::storage::state::internal::{SledStore, with_sled};
 
 pub(super) const ROUND_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,6 +59,17 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
         with_sled(&self.state, |sled| sled.directory()).is_none_or(|data| data.exists())
     }
 
+    /// Leaves it to the supervisor whether a failed checkpoint ends the replica. Until then, it is like one that hangs: apply stops once
+    /// its queue is full, and the log goes on.
+    pub(super) fn outlast(&self, failure: &ReplicaFailure) {
+        let ReplicaFailure::Storage(error) = failure else { return };
+        let Some(fault) = disk_fault(error).filter(|_| self.cache.repairs.is_enabled()) else { return };
+        tracing::error!("checkpoints have stopped: {error}");
+        locked(&self.room.damage).failed_state = Some(fault);
+        self.room.attention.notify_one();
+        let _ = self.room.timers[Stage::Checkpoint].time(|| self.stop.recv(), |_| false);
+    }
+
     /// The log's share of a round, on its own thread.
     pub(super) fn tend_log(&self, log: &mut ReplicaLog<F, S>) -> Result<(), StorageError> {
         for failure in std::mem::take(&mut *locked(&self.log_failures)) {
@@ -69,7 +80,7 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
         self.metrics.storage_damaged_segments.set(i64::try_from(condition.damaged).unwrap_or(i64::MAX));
         locked(&self.room.damage).in_log = condition.damaged > 0;
         if condition.damaged + condition.dropped > 0 {
-            self.room.change(|room| room.damaged_through = condition.damaged_through);
+            self.room.change(|room| room.disk.damaged_through = condition.damaged_through);
         }
         if condition.dropped > 0 {
             self.cache.repairs.count(RepairKind::Log, condition.dropped);
@@ -84,6 +95,7 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
             let damage = sled.damage();
             let mut found = locked(&self.room.damage);
             (found.in_sled, found.value_files) = damage;
+            found.stand_in = sled.stand_in_number();
             damage
         };
         with_sled(&self.state, publish).unwrap_or_default()

@@ -4,13 +4,13 @@ use std::ops::{Deref, Index};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kuberaft_core::internal::{Stage, StageTimer};
+use kuberaft_core::internal::{DiskFault, Ration, SnapshotIntake, Stage, StageTimer};
 use tokio::sync::Notify;
 
 use super::clock;
 use super::repair_thread::locked;
 use crate::kv::internal::ValueError;
-use crate::raft::internal::DiskRoom;
+use crate::replica::internal::Circumstances;
 use crate::types::NodeId;
 
 /// Clones share it.
@@ -20,7 +20,7 @@ pub(super) struct SharedRoom(Arc<RoomFacts>);
 #[derive(Default)]
 pub(super) struct RoomFacts {
     /// The core takes it with its next turn, which comes within a heartbeat.
-    room: Mutex<DiskRoom>,
+    room: Mutex<Circumstances>,
     has_changed: AtomicBool,
     /// Peers that have refused a connection. They come this way because the released events cannot carry them.
     refused: Mutex<Vec<NodeId>>,
@@ -36,14 +36,18 @@ pub(super) struct RoomFacts {
     /// From the watch over free space.
     pub(super) is_tick_due: AtomicBool,
     pub(super) is_tight: AtomicBool,
-    /// From the checkpoint's thread: what a rewrite would need.
+    /// From the checkpoint's thread: what a rewrite would need, and whether a checkpoint waits for room.
     pub(super) rewrite_bytes: AtomicU64,
+    pub(super) lacks_room: AtomicBool,
     /// From the log's thread: what it has written since the start, and what it holds.
     pub(super) logged_bytes: AtomicU64,
     pub(super) log_bytes: AtomicU64,
+    pub(super) segment_bytes: AtomicU64,
     /// From the core: where the log begins.
     pub(super) first_entry: AtomicU64,
-    pub(super) refused_snapshots: AtomicU64,
+    pub(super) intake: Mutex<SnapshotIntake>,
+    /// From the supervisor.
+    pub(super) ration: Mutex<Ration>,
 }
 
 /// What the scrub and the repair thread know.
@@ -52,8 +56,11 @@ pub(super) struct FoundDamage {
     pub(super) in_log: bool,
     pub(super) in_sled: bool,
     pub(super) value_files: usize,
+    pub(super) stand_in: Option<u64>,
     /// Files that were written anew cannot be scrubbed either.
     pub(super) failed_disk: Option<ValueError>,
+    /// From the checkpoint's thread.
+    pub(super) failed_state: Option<DiskFault>,
 }
 
 pub(super) struct StageTimers(pub(super) [Arc<StageTimer>; Stage::COUNT]);
@@ -81,13 +88,13 @@ impl Deref for SharedRoom {
 }
 
 impl RoomFacts {
-    pub(super) fn change(&self, change: impl FnOnce(&mut DiskRoom)) {
+    pub(super) fn change(&self, change: impl FnOnce(&mut Circumstances)) {
         change(&mut locked(&self.room));
         self.has_changed.store(true, Ordering::Release);
     }
 
     /// Returns the room if it may have changed since the last call, and whether a tick is due. Every turn asks, so it only reads.
-    pub(super) fn take(&self) -> Option<(DiskRoom, bool)> {
+    pub(super) fn take(&self) -> Option<(Circumstances, bool)> {
         if !self.has_changed.load(Ordering::Relaxed) || !self.has_changed.swap(false, Ordering::Acquire) {
             return None;
         }

@@ -1,9 +1,10 @@
 //! Snapshots that come in: taken by whichever thread the transport calls on, handed to the core when they are whole.
 
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
 
 use crossbeam_channel::Sender;
+use kuberaft_types::internal::Backoff;
 
 use super::ReplicaStatus;
 use super::clock::now;
@@ -13,10 +14,14 @@ use super::room::SharedRoom;
 use super::shutdown::{ReplicaFailure, Reporter};
 use super::space_thread::FreeBytes;
 use crate::metrics::Metrics;
-use crate::replica::internal::set_replaced_bytes;
+use crate::replica::internal::{intake, set_gate, set_replaced_bytes};
 use crate::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
+use crate::storage::StorageError;
 use crate::storage::internal::CheckpointStore;
 use crate::types::{NodeId, StagedId};
+
+/// For so long, a whole snapshot waits here until the supervisor has recorded it. To resume, its sender would read all values again.
+const GATE_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Hands a snapshot to the transport, from apply's thread. Its end must be told to [`Inbox::snapshot_sent`], once.
 ///
@@ -41,11 +46,20 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
         // Locked: something of it comes right now.
         if let Ok(mut receiving) = self.receiving.try_lock() {
             receiving.expire(now());
+            *locked(&self.room.intake) = intake(&receiving);
         }
     }
 
-    fn receiving(&self) -> MutexGuard<'_, Receiving<S::Staging>> {
-        self.receiving.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Runs `work` under the supervisor's gate, and lets the supervisor see the outcome.
+    fn receive<T>(
+        &self,
+        work: impl FnOnce(&mut Receiving<S::Staging>) -> Result<T, SnapshotRefused>,
+    ) -> Result<T, SnapshotRefused> {
+        let mut receiving = locked(&self.receiving);
+        set_gate(&mut receiving, locked(&self.room.ration).gate);
+        let result = work(&mut receiving);
+        *locked(&self.room.intake) = intake(&receiving);
+        result.map_err(|refused| self.refused(refused))
     }
 
     fn free_bytes(&self) -> u64 {
@@ -58,13 +72,15 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
     fn refused(&self, refused: SnapshotRefused) -> SnapshotRefused {
         match refused {
             SnapshotRefused::Failed(error) => {
-                self.failures.report(ReplicaFailure::Storage(error));
+                // Only what was staged is lost, so a member that repairs itself leaves the rest to its supervisor.
+                let repairs =
+                    locked(&self.state).value_cache().is_some_and(|cache| cache.repairs.is_enabled());
+                if !(repairs && matches!(error, StorageError::Disk { .. })) {
+                    self.failures.report(ReplicaFailure::Storage(error));
+                }
                 return SnapshotRefused::NotNow("this node's disk failed");
             }
-            SnapshotRefused::NoRoom(_) => {
-                self.room.refused_snapshots.fetch_add(1, Ordering::Relaxed);
-                self.metrics.raft_snapshots_refused_total.inc();
-            }
+            SnapshotRefused::NoRoom(_) => self.metrics.raft_snapshots_refused_total.inc(),
             _ => {}
         }
         refused
@@ -79,16 +95,23 @@ impl<S: CheckpointStore> Receive for SnapshotInbox<S> {
         let replaced_bytes = Some(locked(&self.state))
             .filter(|state| !state.is_stand_in())
             .map(|state| state.size_bytes().unwrap_or(0));
-        let mut receiving = self.receiving();
-        set_replaced_bytes(&mut receiving, replaced_bytes);
-        let offered = receiving.offer(now(), term, free_bytes, from, header, stage);
-        offered.map_err(|refused| self.refused(refused))
+        self.receive(|receiving| {
+            set_replaced_bytes(receiving, replaced_bytes);
+            receiving.offer(now(), term, free_bytes, from, header, stage)
+        })
     }
 
     fn chunk(&self, from: NodeId, id: u64, chunk: &Chunk) -> Result<bool, SnapshotRefused> {
         let free_bytes = self.free_bytes();
-        let taken = self.receiving().chunk(now(), free_bytes, from, id, chunk);
-        let received = taken.map_err(|refused| self.refused(refused))?;
+        let mut pauses = Backoff::LOCAL.within(GATE_PATIENCE);
+        let received = loop {
+            let taken = self.receive(|receiving| receiving.chunk(now(), free_bytes, from, id, chunk));
+            let is_gated =
+                matches!(taken, Err(SnapshotRefused::NotNow(_))) && locked(&self.room.intake).is_whole;
+            let Some(pause) = pauses.next().filter(|_| is_gated) else { break taken? };
+            self.room.attention.notify_one();
+            std::thread::sleep(pause);
+        };
         let bytes = self.metrics.raft_snapshot_bytes_total.with_label_values(&["received"]);
         bytes.inc_by(chunk.records.len() as u64);
         let Some(received) = received else { return Ok(false) };

@@ -5,12 +5,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use kuberaft_core::internal::{DiskBudget, DiskClaims};
 
 use super::messages::Completion;
+use super::repair_thread::locked;
 use super::room::SharedRoom;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
-use crate::replica::internal::RoomGauge;
 use crate::storage::StorageError;
 use crate::storage::space::{Space, SpaceChange};
 
@@ -23,8 +24,7 @@ pub type FreeBytes = Arc<dyn Fn() -> Result<u64, StorageError> + Send + Sync>;
 /// Watches free space.
 pub(super) struct FreeSpaceWatch {
     space: Space,
-    gauge: RoomGauge,
-    reserve_bytes: u64,
+    budget: DiskBudget,
     free_bytes: FreeBytes,
     pub(super) room: SharedRoom,
     free_gauge: IntGauge,
@@ -43,8 +43,7 @@ impl FreeSpaceWatch {
     ) -> Self {
         Self {
             space: Space::new(reserve_bytes),
-            gauge: RoomGauge::new(reserve_bytes),
-            reserve_bytes,
+            budget: DiskBudget::new(reserve_bytes),
             free_bytes,
             room,
             free_gauge: metrics.storage_free_bytes.clone(),
@@ -66,16 +65,22 @@ impl FreeSpaceWatch {
             }
         };
         self.is_blind = false;
-        let reading = self.gauge.read(free_bytes, self.room.rewrite_bytes.load(Ordering::Relaxed));
+        let claims = DiskClaims {
+            rewrite_bytes: self.room.rewrite_bytes.load(Ordering::Relaxed),
+            recovery: locked(&self.room.ration).recovery,
+            segment_bytes: self.room.segment_bytes.load(Ordering::Relaxed),
+            is_refused: self.room.lacks_room.load(Ordering::Relaxed),
+        };
+        let reading = self.budget.read(free_bytes, claims);
         self.next_look = reading.next_look;
         self.free_gauge.set(i64::try_from(free_bytes).unwrap_or(i64::MAX));
         self.held_gauge.set(i64::try_from(reading.held_bytes).unwrap_or(i64::MAX));
         // What is retained goes well before the node would have to refuse writes.
-        let wanted_bytes = self.reserve_bytes.saturating_mul(2).saturating_add(reading.held_bytes);
-        self.room.is_tight.store(free_bytes < wanted_bytes, Ordering::Relaxed);
+        self.room.is_tight.store(reading.is_short, Ordering::Relaxed);
         self.room.change(|room| {
-            room.reserve = reading.reserve;
-            room.is_short = reading.is_short;
+            room.disk.reserve = reading.reserve;
+            room.disk.spare_bytes = reading.spare_bytes;
+            room.disk.is_short = reading.is_short;
         });
         match self.space.observe(reading.usable_bytes)? {
             SpaceChange::Low => {

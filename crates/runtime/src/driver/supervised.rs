@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use kuberaft_core::internal::{Advice, KnownDamage, ReplicaFacts, StorageFacts};
+use kuberaft_core::internal::{KnownDamage, Ration, ReplicaFacts, StorageFacts};
 
 use super::handle::internal::InternalHandle;
 use super::repair_thread::locked;
 use super::{Handle, ReplicaStatus};
 use crate::kv::internal::{Repairs, stored_bytes, verify_values};
-use crate::raft::internal::Succession;
+use crate::raft::internal::{Advice, Succession};
 use crate::replica::internal::expected_disk_bytes;
 use crate::storage::state::internal::SledStagingArea;
 use crate::time_slice::in_background;
@@ -70,16 +70,18 @@ impl<'a> SupervisedReplica<'a> {
     #[must_use]
     pub fn take_storage_facts(self) -> StorageFacts {
         let (room, repairs) = (self.0.room(), self.repairs());
-        let failed_scrub = locked(&room.damage).failed_disk.clone();
+        let found = locked(&room.damage).clone();
         StorageFacts {
             stages: room.timers.0.each_ref().map(|timer| timer.take_sample()),
             repaired: repairs.map(Repairs::take_done).unwrap_or_default(),
             logged_bytes: room.logged_bytes.load(Ordering::Relaxed),
             first_entry: LogIndex(room.first_entry.load(Ordering::Relaxed)),
-            refused_snapshots: room.refused_snapshots.load(Ordering::Relaxed),
+            intake: locked(&room.intake).clone(),
             damage: self.damage(),
             hold: repairs.and_then(Repairs::hold),
-            failed_disk: repairs.and_then(Repairs::failed_disk).or(failed_scrub),
+            failed_disk: repairs.and_then(Repairs::failed_disk).or(found.failed_disk),
+            stand_in: found.stand_in,
+            failed_state: found.failed_state,
         }
     }
 
@@ -90,7 +92,12 @@ impl<'a> SupervisedReplica<'a> {
 
     /// Passes advice on to the core.
     pub fn advise(self, advice: Advice) {
-        self.0.room().change(|room| advice.give_to(room));
+        self.0.room().change(|room| room.advice = advice);
+    }
+
+    /// Passes a ration on to the storage.
+    pub fn ration(self, ration: Ration) {
+        *locked(&self.0.room().ration) = ration;
     }
 
     /// Returns the disk space with which another member could take this state, and go on accepting writes. It takes the store's lock.
@@ -101,7 +108,7 @@ impl<'a> SupervisedReplica<'a> {
         // Value files take their content once, and sled up to 2.5 times, plus two segments.
         let taken = bytes / 16 * 17 + store.resident_bytes() / 2 * 3 + (8 << 20);
         let held = self.0.room().rewrite_bytes.load(Ordering::Relaxed);
-        Some((taken + held).max(expected_disk_bytes::<SledStagingArea>(store.len() as u64, bytes)))
+        Some((taken + held).max(expected_disk_bytes::<SledStagingArea>(bytes)))
     }
 
     /// Reads all values from the disk, and repairs them. Returns whether they are whole. It blocks, until the replica stops at most.

@@ -40,7 +40,7 @@ pub(super) enum Departure {
     Displaced(BTreeMap<String, String>),
     /// Its replica cannot go on with its data.
     Repair(RepairCause),
-    /// It runs without the state that it can now read.
+    /// It tries its stored state anew.
     Reopen,
 }
 
@@ -63,10 +63,8 @@ impl Draining {
                 Departure::Removed(index) => Box::pin(self.leave(ports, index)).await?,
                 Departure::Displaced(contacts) => Box::pin(self.make_way(ports, contacts)).await?,
                 Departure::Reopen => {
-                    tracing::info!(
-                        "no member has a state, and this one's can be read again: starting with it"
-                    );
-                    tokio::join!(ports.close(), Box::pin(self.serving.stop(self.running))).1?;
+                    tokio::join!(ports.close(), Box::pin(self.serving.abandon(self.running))).1?;
+                    return Ok(NodeExit::Reopen(listeners));
                 }
                 Departure::Repair(cause) => {
                     // Other threads may have failed on the same damage, which the repair examines anew.
@@ -124,7 +122,7 @@ impl Draining {
         contacts: BTreeMap<String, String>,
     ) -> Result<(), ServerError> {
         let config = self.serving.joined.listening.config.clone();
-        let ((), lock) = tokio::join!(ports.close(), self.serving.stop(self.running));
+        let ((), lock) = tokio::join!(ports.close(), self.serving.abandon(self.running));
         overtaken::set_aside(&config, lock?, contacts).await
     }
 
@@ -134,7 +132,7 @@ impl Draining {
         tracing::warn!(%cluster_id, index = index.0, "removed from the cluster; setting the data aside");
         let root = self.serving.joined.listening.config.data_dir.clone();
         ports.close().await;
-        let lock = self.serving.stop(self.running).await?;
+        let lock = self.serving.abandon(self.running).await?;
         let aside =
             spawn_blocking(move || set_aside(&root, &lock, index)).await.map_err(io::Error::other)??;
         tracing::warn!(path = %aside.display(), "this node's data was set aside; its next start is as another node");

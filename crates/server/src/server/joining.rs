@@ -12,7 +12,7 @@ use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
 use super::overtaken::{self, Inquiry};
-use super::repair::{Stateless, check_not_replaced};
+use super::repair::{Restart, check_not_replaced};
 use super::seeding::{self, Seeder};
 use super::serving::Serving;
 use super::supervising::Supervision;
@@ -57,8 +57,7 @@ pub(super) struct Joining {
     /// Serves the peer port.
     pub(super) peer_port: JoinHandle<()>,
     pub(super) peer_service: PeerService,
-    /// If so, it starts with a stand-in.
-    pub(super) stateless: Option<Stateless>,
+    pub(super) restart: Restart,
     /// The data directory, until its log is opened.
     records: BootstrapRecords,
     seeder: Option<Arc<Seeder>>,
@@ -87,11 +86,7 @@ impl Surroundings for JoinOnly {
 
 impl Listening {
     /// Opens the data directory and serves the peer port.
-    pub(super) async fn open(
-        self,
-        listeners: &Listeners,
-        stateless: Option<Stateless>,
-    ) -> Result<Joining, ServerError> {
+    pub(super) async fn open(self, listeners: &Listeners, restart: Restart) -> Result<Joining, ServerError> {
         let data = self.open_data_dir().await?;
         let (node_id, standing) = standing(&data);
         self.service.identify(node_id);
@@ -110,7 +105,7 @@ impl Listening {
         let contacts = recorded_contacts(&self.config.data_dir)?;
         let may_form_cluster = self.config.may_form_cluster && contacts.is_none();
         let mut listed = initial_cluster(&self.config)?.and(&contacts.unwrap_or_default());
-        if stateless.is_some() {
+        if !restart.has_state {
             // The configuration may have been lost with it.
             listed = listed.and(&recorded_repairs(&self.config.data_dir).contacts);
         }
@@ -144,7 +139,7 @@ impl Listening {
             settings,
             kubernetes,
             peer_service,
-            stateless,
+            restart,
             records,
             seeder,
             _secret: secret,
@@ -256,7 +251,7 @@ impl Joining {
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
         service.set_waiting(Some("reading the log".into()));
         let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
-        let (mut recovered, lock) = recovery::recover((data, self.stateless.is_none()), config).await?;
+        let (mut recovered, lock) = recovery::recover((data, self.restart.has_state), config).await?;
         service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
         let status = recovered.core.raft().status(driver::now());
         let before_log = crate::raft::internal::before_log(recovered.core.raft());

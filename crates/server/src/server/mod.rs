@@ -51,7 +51,7 @@ pub use error::ServerError;
 pub use kubernetes::kept_secret;
 use listen::Listeners;
 use listening::Listening;
-use repair::{RepairCause, Stateless};
+use repair::{RepairCause, Restart, Stateless};
 use signals::Signals;
 
 /// What all lives of a node in this process share.
@@ -70,6 +70,8 @@ enum NodeExit {
     AtOnce,
     /// It starts again as another node: its cluster has removed it, has gone on without it, or has given it a reserved id.
     Again(Listeners),
+    /// It starts again as the same node, after an error of its state.
+    Reopen(Listeners),
     /// It starts again with its log and votes, and waits for the leader's state.
     WithoutState(Listeners, Stateless),
     /// It starts again if its data can be repaired.
@@ -79,14 +81,15 @@ enum NodeExit {
 /// One life of a node. Each phase is made of the one before it: [`listening`], [`joining`], [`serving`], [`draining`].
 async fn live(
     config: NodeSettings,
-    (listeners, stateless): (Listeners, Option<Stateless>),
+    (listeners, restart): (Listeners, Restart),
     process: &ProcessContext<'_>,
     signals: &mut Signals,
 ) -> Result<NodeExit, ServerError> {
     let NodeSettings { exits_when_removed, repairs, .. } = config;
+    let root = config.data_dir.clone();
     let (listening, ports) = Listening::start(config, &listeners, process)?;
     let tasks = listening.tasks.clone();
-    let joining = Box::pin(async { Box::pin(listening.open(&listeners, stateless).await?.join()).await });
+    let joining = Box::pin(async { Box::pin(listening.open(&listeners, restart).await?.join()).await });
     let joined = tokio::select! {
         signal = signals.next() => {
             tracing::info!(signal, "stopping before this node was part of a cluster");
@@ -106,7 +109,7 @@ async fn live(
             return Ok(NodeExit::Again(listeners));
         }
         Err(error) => {
-            let cause = RepairCause::of_start(error, repairs)?;
+            let cause = RepairCause::of_start(error, repairs, &root)?;
             ports.close().await;
             return Ok(NodeExit::Repair(listeners, cause));
         }

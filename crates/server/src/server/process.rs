@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use kuberaft_core::internal::EarlierStarts;
 use tokio::runtime;
 
 use super::listen::Listeners;
@@ -73,6 +74,8 @@ pub fn run_node(config: &NodeSettings, log: &Lines, program: Program) -> Result<
 /// A start finds one damage at a time, but a repair that does not hold must not loop. A life of some length resets the count.
 const REPAIRS_IN_A_ROW_MAX: usize = 5;
 const SETTLED_AFTER: Duration = Duration::from_mins(1);
+/// Longer than the supervisor's longest pause before it tries a failed state anew.
+const REOPENED_FOR: Duration = Duration::from_mins(5);
 
 async fn keep_living(
     config: &NodeSettings,
@@ -80,15 +83,24 @@ async fn keep_living(
     process: &ProcessContext<'_>,
     signals: &mut Signals,
 ) -> Result<NodeExit, ServerError> {
-    let (mut exit, mut repairs) = (NodeExit::Again(listeners), 0);
+    let (mut exit, mut repairs, mut reopenings) = (NodeExit::Again(listeners), 0, 0_u32);
     loop {
         let stateless = if let NodeExit::WithoutState(_, why) = &exit { Some(why.clone()) } else { None };
         exit = match exit {
             NodeExit::Again(listeners) | NodeExit::WithoutState(listeners, _) => {
                 let begun = Instant::now();
-                let exit = Box::pin(live(config.clone(), (listeners, stateless), process, signals)).await?;
+                let has_state = stateless.is_none();
+                let earlier = EarlierStarts { fault: stateless.and_then(|why| why.fault), reopenings };
+                let restart = repair::Restart { has_state, earlier };
+                let exit = Box::pin(live(config.clone(), (listeners, restart), process, signals)).await?;
                 repairs = if begun.elapsed() > SETTLED_AFTER { 0 } else { repairs };
+                reopenings = if begun.elapsed() > REOPENED_FOR { 0 } else { reopenings };
                 exit
+            }
+            NodeExit::Reopen(listeners) => {
+                // The quorum may be waiting, so if this start fails, the next one does without the state.
+                (repairs, reopenings) = (repair::UNREADABLE_STARTS - 1, reopenings.saturating_add(1));
+                NodeExit::Again(listeners)
             }
             NodeExit::Repair(listeners, cause) if repairs == REPAIRS_IN_A_ROW_MAX => {
                 cause.unrepaired(Some("new damage follows each repair. Replace the disk"))?;

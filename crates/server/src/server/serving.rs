@@ -2,9 +2,10 @@
 //! longer a member.
 
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::internal::{Ending, ExitWait};
+use kuberaft_core::internal::{DiskFault, Ending, ExitWait};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -14,11 +15,12 @@ use super::joining::Joining;
 use super::listening::Listening;
 use super::repair::RepairCause;
 use super::signals::Signals;
-use super::supervising::{Dismissal, Supervision};
+use super::supervising::{Dismissal, Halted, Supervision};
 use crate::driver::internal::replica_facts;
 use crate::driver::{self, Handle, ReplicaFailure, RunningReplica};
-use crate::kv::internal::{ApplyHold, ValueError};
+use crate::kv::internal::ApplyHold;
 use crate::service::internal::oversight;
+use crate::storage::data_dir::internal::is_state_error;
 use crate::storage::{Lock, StorageError};
 use crate::supervision::{Spawned, Tasks};
 use crate::types::LogIndex;
@@ -58,29 +60,39 @@ impl Serving {
                 tracing::info!(signal, "stopping");
                 None
             }
-            index = Self::removed(&mut running, tasks) => Some(match index {
-                Ok(index) => Departure::Removed(index),
-                Err(error) => Departure::Repair(RepairCause::of(error, config.repairs)?),
-            }),
+            error = Self::failure(&mut running, tasks) => {
+                let dismissal = self.supervision.judge(Halted::of(error, &config.data_dir)).await;
+                Some(self.departure(dismissal).await?)
+            }
             Some(dismissal) = self.supervision.dismissals.recv() => Some(self.departure(dismissal).await?),
         };
         Ok(Draining { serving: self, running, departure })
     }
 
     async fn departure(&self, dismissal: Dismissal) -> Result<Departure, ServerError> {
-        let failed = |error: ValueError| ServerError::Replica(ReplicaFailure::Storage(error.into()));
-        Ok(match dismissal {
-            Dismissal::Removed(index) => Departure::Removed(index),
-            Dismissal::Foreign(error) => return Err(error),
-            Dismissal::Decided(Ending::Overtaken(verdict)) => {
-                Departure::Displaced(self.joined.accept(verdict).await?)
+        let failed = |error: StorageError| ServerError::Replica(ReplicaFailure::Storage(error));
+        let Dismissal { ending, cause } = dismissal;
+        let unexplained = ServerError::Ended("the supervisor");
+        Ok(match ending {
+            Ending::Removed(index) => Departure::Removed(index),
+            Ending::Exit => return Err(cause.unwrap_or(unexplained)),
+            Ending::Examine => Departure::Repair(RepairCause::Damage(cause.unwrap_or(unexplained))),
+            Ending::Overtaken(verdict) => Departure::Displaced(self.joined.accept(verdict).await?),
+            Ending::MakeRoom => Departure::Repair(RepairCause::NoRoom),
+            Ending::Reopen => {
+                if let Some(error) = cause {
+                    tracing::error!("starting again, because a snapshot could not be installed: {error}");
+                } else {
+                    tracing::info!("starting again, because the files of the state can be read again");
+                }
+                Departure::Reopen
             }
-            Dismissal::Decided(Ending::MakeRoom) => Departure::Repair(RepairCause::NoRoom),
-            Dismissal::Decided(Ending::Reopen) => Departure::Reopen,
-            Dismissal::Decided(Ending::DiskFailed(error)) => return Err(failed(error)),
-            Dismissal::Decided(Ending::Unrepairable(hold, guard)) => {
+            Ending::DiskFailed(DiskFault { operation, path, what }) => {
+                return Err(failed(StorageError::Disk { operation, path, source: io::Error::other(what) }));
+            }
+            Ending::Unrepairable(hold, guard) => {
                 let error = match hold {
-                    ApplyHold::Value(error) => failed(error),
+                    ApplyHold::Value(error) => failed(error.into()),
                     ApplyHold::NoState => StorageError::damaged(
                         &self.joined.listening.config.data_dir,
                         "its state cannot be read",
@@ -92,19 +104,12 @@ impl Serving {
         })
     }
 
-    /// Waits until the cluster has removed this node, by the entry that is returned, or until something failed.
-    async fn removed(running: &mut RunningReplica, tasks: &Tasks) -> Result<LogIndex, ServerError> {
-        let failure = tokio::select! {
-            failure = running.failed() => failure,
+    /// Waits until the replica or a task has ended by itself.
+    async fn failure(running: &mut RunningReplica, tasks: &Tasks) -> ServerError {
+        tokio::select! {
+            failure = running.failed() => failure.into(),
             // Tasks may end because the replica did.
-            ended = tasks.ended() => match timeout(CAUSE_TIMEOUT, running.failed()).await {
-                Ok(failure) => failure,
-                Err(_) => return Err(ended.into()),
-            },
-        };
-        match failure {
-            ReplicaFailure::Removed { index } => Ok(index),
-            failure => Err(failure.into()),
+            ended = tasks.ended() => timeout(CAUSE_TIMEOUT, running.failed()).await.map_or(ended.into(), Into::into),
         }
     }
 
@@ -148,11 +153,11 @@ impl Serving {
                     ReplicaFailure::Removed { index } => return Ok(Some(index)),
                     failure => return Err(failure.into()),
                 },
-                Some(dismissal) = self.supervision.dismissals.recv() => match dismissal {
-                    Dismissal::Removed(index) => return Ok(Some(index)),
-                    Dismissal::Foreign(_) => return Ok(None),
+                Some(dismissal) = self.supervision.dismissals.recv() => match dismissal.ending {
+                    Ending::Removed(index) => return Ok(Some(index)),
+                    Ending::Exit => return Ok(None),
                     // The next start finds it again.
-                    Dismissal::Decided(_) => {}
+                    _ => {}
                 },
             }
         }
@@ -160,6 +165,19 @@ impl Serving {
 
     /// Ends the replica with its last flush, then the peer port. Nothing else uses the data directory then.
     pub(super) async fn stop(self, running: RunningReplica) -> Result<Lock, ServerError> {
+        self.stop_despite(running, |_, _| false).await
+    }
+
+    /// The same before the state is opened anew or set aside, so that its errors no longer matter.
+    pub(super) async fn abandon(self, running: RunningReplica) -> Result<Lock, ServerError> {
+        self.stop_despite(running, is_state_error).await
+    }
+
+    async fn stop_despite(
+        self,
+        running: RunningReplica,
+        is_harmless: fn(&Path, &StorageError) -> bool,
+    ) -> Result<Lock, ServerError> {
         drop((self.announcing, self.following));
         // Blocks until the threads have flushed.
         let stopped = spawn_blocking(|| running.stop()).await;
@@ -170,6 +188,11 @@ impl Serving {
         }
         match stopped.map_err(io::Error::other)? {
             Ok(()) | Err(ReplicaFailure::Removed { .. }) => Ok(self.lock),
+            Err(ReplicaFailure::Storage(error))
+                if is_harmless(&self.joined.listening.config.data_dir, &error) =>
+            {
+                Ok(self.lock)
+            }
             Err(failure) => Err(failure.into()),
         }
     }

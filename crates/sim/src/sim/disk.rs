@@ -367,6 +367,10 @@ impl SimDisk {
         }
     }
 
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.names.values().map(|file| self.length(*file) as u64).sum()
+    }
+
     pub(super) fn list(&self, directory: &Path) -> Vec<String> {
         let within = self.names.keys().filter(|path| path.parent() == Some(directory));
         within.filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect()

@@ -10,14 +10,16 @@ use super::files::UNREADABLE;
 use super::invariants::RestartState;
 use super::node::{MachineState, Process};
 use super::snapshots::RESERVE_BYTES;
+use super::state::is_state_error;
 use super::trace::Happening;
+use crate::kv::View;
 use crate::kv::internal::StateView;
 use crate::raft::{self, HardState};
 use crate::replica::recovery::{RecoveryError, StoredReplica, recover};
-use crate::storage::internal::CheckpointStore;
+use crate::storage::internal::{CheckpointStore, disk_fault};
 use crate::storage::wal::{Owner, RecoveredLog, Wal};
-use crate::storage::{Fit, StorageError, check_fit};
-use crate::types::{Instant, LogPosition};
+use crate::storage::{Fit, check_fit};
+use crate::types::{Instant, LogIndex, LogPosition};
 
 /// From an opened log to a process that runs.
 const RECOVERY_MICROS: u64 = 1000;
@@ -35,6 +37,7 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, node: usize) {
+        self.supervision.earlier.entry(node).or_default().fault = None;
         self.start_with(node, true);
     }
 
@@ -68,13 +71,21 @@ impl Cluster {
                 self.trace.note(self.now, [8, node as u64, 0], || Happening::Down { node, why: why.clone() });
                 let is_repaired =
                     self.machines[node].flipped && self.setup.failures.damages_files && has_state;
-                if matches!(error, RecoveryError::Storage(StorageError::Disk { .. }))
-                    && !(is_repaired && why.contains(UNREADABLE))
-                {
+                let (fault, is_of_state) = match &error {
+                    RecoveryError::Storage(error) => {
+                        (disk_fault(error), is_state_error(error) || why.contains(UNREADABLE))
+                    }
+                    _ => (None, false),
+                };
+                if fault.is_some() && !(is_repaired && is_of_state) {
                     // As if the process had been killed while it started.
                     self.machines[node].files.disk().crash(self.now, Crash::Killed);
-                    self.plan_restart(node);
+                    // The phase that gives a volume its size restarts the process itself, and the two would add up.
+                    if self.machines[node].state.free_bytes().is_none() {
+                        self.plan_restart(node);
+                    }
                 } else if is_repaired {
+                    self.supervision.earlier.entry(node).or_default().fault = fault;
                     self.examine(node);
                 } else if self.machines[node].flipped {
                     self.machines[node].standing = MachineState::Damaged;
@@ -142,8 +153,12 @@ impl Cluster {
             .inspect(|cache| cache.repairs.enable(self.setup.planted()));
         let disk = StoredReplica { node_id, wal, found, state };
         // A run that is recorded for an archive spends its time on that instead.
-        let settings = raft::Settings { self_checks: self.applied_log.is_none(), ..self.setup.raft.clone() };
+        let settings = raft::Settings { self_checks: self.applied_log.is_none(), ..self.raft_settings(node) };
         let mut recovered = recover(disk, settings, seed, now)?;
+        if raft::internal::before_log(recovered.core.raft()).index > before.index && !begins_anew {
+            // The replay has dropped entries, which it does only behind a durable checkpoint.
+            self.machines[node].state.begin(self.now, self.now);
+        }
         let applied = recovered.applied;
         if !has_state || cache.is_some_and(|cache| cache.repairs.has_cut_replay()) {
             self.invariants.replayed_only(node, applied.max(before.index), has_state);
@@ -154,15 +169,18 @@ impl Cluster {
             last,
             applied,
         });
-        let view = recovered.apply.view();
+        self.check_recovered_state(node, &recovered.apply.view(), has_state.then_some(applied));
+        let may_start = self.ask_before_start(node, &mut recovered.core);
+        Ok(may_start.then(|| Process::new(recovered, first_id, self.now, &self.setup)))
+    }
+
+    fn check_recovered_state(&mut self, node: usize, view: &View, applied: Option<LogIndex>) {
         let found: Vec<_> = view.state_records().collect();
         let checked = self.invariants.check_records(node, &found);
         let checked = checked.and_then(|()| {
-            if has_state { self.invariants.stands_at(node, applied, view.hash()) } else { Ok(()) }
+            applied.map_or(Ok(()), |applied| self.invariants.stands_at(node, applied, view.hash()))
         });
         self.check(checked);
-        let may_start = self.ask_before_start(node, &mut recovered.core);
-        Ok(may_start.then(|| Process::new(recovered, first_id, self.now, &self.setup)))
     }
 
     pub(super) fn on_started(&mut self, node: usize) {
@@ -171,6 +189,7 @@ impl Cluster {
         self.start_supervisor(node);
         self.start_repairs(node);
         self.prepare_segment(node);
+        self.measure_volume(node);
         self.tell_rooms();
         if self.machines[node].free_bytes < RESERVE_BYTES {
             self.tell_space(node);
@@ -236,6 +255,7 @@ impl Cluster {
     pub(super) fn end_process(&mut self, node: usize, crash: Crash, why: &str) {
         let now = self.now;
         self.repairs.patients.remove(&node);
+        self.supervision.earlier.remove(&node);
         self.repairs.ports.table().stores.remove(&node);
         let machine = &mut self.machines[node];
         machine.fuse = None;

@@ -46,6 +46,7 @@ mod rollback;
 pub mod run;
 pub mod setup;
 mod snapshots;
+mod space;
 mod state;
 mod supervision;
 mod tenants;

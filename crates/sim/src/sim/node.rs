@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_core::internal::WitnessedTime;
+use kuberaft_core::internal::{DiskBudget, WitnessedTime};
 
 use super::clients::{Reply, Token};
 use super::clock::Clock;
@@ -186,6 +186,7 @@ pub(super) struct Process {
     pub(super) apply_job: Option<ApplyJob<Tokens>>,
     pub(super) changes: VecDeque<BatchChanges>,
     pub(super) checkpointer: Checkpointer,
+    pub(super) budget: DiskBudget,
     pub(super) supervised: Option<Supervised>,
     pub(super) repairs: Option<NodeRepairs>,
     /// Apply waits for a value.
@@ -246,6 +247,7 @@ impl Process {
             apply_job: None,
             changes: VecDeque::new(),
             checkpointer,
+            budget: DiskBudget::new(RESERVE_BYTES),
             supervised: None,
             repairs: None,
             interrupted: None,

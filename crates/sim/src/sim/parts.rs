@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use kuberaft_core::internal::Stage;
+use kuberaft_core::internal::{Halt, Stage};
 
 use super::agenda::SimEvent;
 use super::clients::{Reply, Token};
@@ -12,6 +12,7 @@ use super::disk::Crash;
 use super::lies::LieVerdict;
 use super::network::Fate;
 use super::node::{AppliedJob, ApplyStop, Completion, Process, Tokens};
+use super::state::is_state_error;
 use super::trace::{Happening, words};
 use crate::kv::internal::WallTime;
 use crate::raft::{ApplyInput, Event, HaltReason, LogInput, Message, Observation, RoleName, Signal};
@@ -218,9 +219,9 @@ impl Cluster {
                 if reason == HaltReason::DataLost && self.rollbacks.is_on {
                     self.refuse_disk(node, "its leader says that it lost entries");
                 }
-                self.halt(node, "the core halts");
+                self.report_halt(node, Halt::Fatal, "the core halts");
             }
-            Some(End::Removed(_)) => self.on_removed(node),
+            Some(End::Removed(index)) => self.report_halt(node, Halt::Removed(index), "it was removed"),
             Some(End::Stopped) => self.on_core_stopped(node),
         }
     }
@@ -415,8 +416,8 @@ impl Cluster {
     pub(super) fn on_log_done(&mut self, node: usize) {
         let Some(job) = self.process(node).log_job.take() else { return };
         if let Err(error) = job.result {
-            self.halt(node, &error.to_string());
-            return;
+            let halt = if is_state_error(&error) { Halt::Installation } else { Halt::Fatal };
+            return self.report_halt(node, halt, &error.to_string());
         }
         let io = job.out.events.iter().rev().find_map(|event| match event {
             Event::Appended { io } => Some(*io),
@@ -442,6 +443,7 @@ impl Cluster {
         }
         self.process(node).done(Completion::Log { jobs: job.jobs, events });
         self.prepare_segment(node);
+        self.measure_volume(node);
         self.wake_log(node);
         self.finish(node);
         self.wake(node);

@@ -1,7 +1,7 @@
 //! The state of a node on its way: by checkpoints to its own disk, by snapshots over links that lose and delay to another
 //! node. The parts that production runs decide what is written, asked and taken.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::PoisonError;
 
@@ -14,9 +14,8 @@ use super::network::Fate;
 use super::node::{Completion, Process};
 use super::state::SimStaging;
 use super::trace::Happening;
-use crate::raft::internal::DiskRoom;
 use crate::raft::{Event, RoleName};
-use crate::replica::internal::{CheckpointWork, RoomGauge, set_disk_room, set_replaced_bytes};
+use crate::replica::internal::{CheckpointWork, set_replaced_bytes};
 use crate::replica::snapshot::{Chunk, Cut, Header, Receiving, Sending, SnapshotRefused};
 use crate::storage::internal::CheckpointStore;
 use crate::types::{Instant, LogPosition, NodeId};
@@ -59,7 +58,7 @@ pub(super) enum SnapshotMessage {
 /// Snapshots of one process.
 pub(super) struct Snapshots {
     outgoing: BTreeMap<u64, SnapshotSender>,
-    receiving: Receiving<SimStaging>,
+    pub(super) receiving: Receiving<SimStaging>,
 }
 
 impl Snapshots {
@@ -97,8 +96,9 @@ impl Cluster {
         match written {
             Ok(Some(position)) => self.add(done_at, SimEvent::Checkpointed { node, incarnation, position }),
             Ok(None) => {}
-            Err(error) => return self.halt(node, &error.to_string()),
+            Err(error) => self.fail_checkpoints(node, &error),
         }
+        self.measure_volume(node);
         self.add(next_at.max(done_at), SimEvent::Checkpoint { node, incarnation });
     }
 
@@ -188,11 +188,6 @@ impl Cluster {
             Ok(next) => Heard::Lacks(next),
             Err(refused) => {
                 self.note_snapshot(to, || format!("n{} refuses a snapshot's {what}: {refused}", to + 1));
-                if let (SnapshotRefused::NoRoom(_), Some(supervised)) =
-                    (&refused, &mut self.process(to).supervised)
-                {
-                    supervised.refused_snapshots += 1;
-                }
                 if let SnapshotRefused::Malformed(error) = &refused {
                     let what = format!("n{} was sent a bad one: {error}", to + 1);
                     self.report("snapshots arrive as they were", what);
@@ -213,10 +208,11 @@ impl Cluster {
     ) -> Result<Option<u64>, SnapshotRefused> {
         let machine = &self.machines[node];
         let (now, free_bytes, local) = (self.now, machine.free_bytes, machine.clock.local(self.now));
+        let replaced_bytes = machine.state.free_bytes().map_or(0, |_| machine.state.stored_bytes());
         let Process { dispatcher, state, snapshots, .. } = self.process(node);
         let term = dispatcher.core().raft().status(local).term;
         let state = state.lock().unwrap_or_else(PoisonError::into_inner);
-        set_replaced_bytes(&mut snapshots.receiving, (!state.is_stand_in()).then_some(0));
+        set_replaced_bytes(&mut snapshots.receiving, (!state.is_stand_in()).then_some(replaced_bytes));
         let next = snapshots.receiving.offer(now, term, free_bytes, from, header, move || state.stage())?;
         if next == Some(0) && !self.is_calm && self.random.chance(250) {
             self.fill_disk_soon(node);
@@ -290,52 +286,6 @@ impl Cluster {
         let sent = is_there.then_some(cut.snapshot.position);
         let Cut { to, session, term, .. } = cut;
         process.done(Completion::Event(Event::SnapshotSent { to, session, term, sent }));
-        self.wake(node);
-    }
-
-    /// So much room is left on a node's disk.
-    pub fn set_free_bytes(&mut self, node: usize, free_bytes: u64) {
-        self.machines[node].free_bytes = free_bytes;
-        self.machines[node].state.set_full(free_bytes == 0);
-        self.with_disk(node, |disk| disk.set_full(free_bytes == 0));
-        self.tell_space(node);
-    }
-
-    /// Tells each core whose disks are low, and what its supervisor advises.
-    pub(super) fn tell_rooms(&mut self) {
-        // Without a supervisor, the truth stands in for the bulletins.
-        let low = self.machines.iter().filter(|machine| machine.free_bytes < RESERVE_BYTES);
-        let low_peers: BTreeSet<_> = low.map(|machine| machine.id).collect();
-        // Only every other member, since one of an earlier release does not report its watchers.
-        let reporting = self.machines.iter().step_by(2).filter(|_| self.setup.watchers > 0);
-        let watched: BTreeSet<_> = reporting.map(|machine| machine.id).collect();
-        let now = self.now;
-        for machine in &mut self.machines {
-            let reading = RoomGauge::new(RESERVE_BYTES).read(machine.free_bytes, 0);
-            let mut room = DiskRoom {
-                reserve: reading.reserve,
-                low_peers: low_peers.clone(),
-                watched: watched.clone(),
-                ..DiskRoom::default()
-            };
-            if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
-                room.damaged_through =
-                    process.repairs.as_ref().map(|repairs| repairs.log.damaged_through).unwrap_or_default();
-                if let Some(supervised) = &process.supervised {
-                    supervised.advice.clone().give_to(&mut room);
-                }
-                set_disk_room(&mut process.dispatcher, machine.clock.local(now), room);
-            }
-        }
-    }
-
-    /// Tells a node's process of its disk's room.
-    pub(super) fn tell_space(&mut self, node: usize) {
-        self.tell_rooms();
-        let low = self.machines[node].free_bytes < RESERVE_BYTES;
-        if let Some(process) = self.machines[node].process.as_mut().filter(|process| process.runs) {
-            process.done(Completion::Event(if low { Event::SpaceLow } else { Event::SpaceFreed }));
-        }
         self.wake(node);
     }
 }

@@ -4,6 +4,7 @@
 //! that loses power at each crash.
 
 mod damage;
+mod volume;
 
 use std::io;
 use std::mem;
@@ -12,8 +13,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::internal::RepairKind;
 
+use self::volume::Volume;
+pub(super) use self::volume::{Failing, is_state_error};
 use super::disk::{Crash, DiskTraits, SimDisk};
 use super::files::SimFiles;
+use super::snapshots::RESERVE_BYTES;
 use crate::kv::internal::ValueCache;
 use crate::kv::internal::{StateRecord, StateView};
 use crate::kv::{Row, View};
@@ -21,8 +25,8 @@ use crate::plant::Planted;
 use crate::random::Random;
 use crate::storage::internal::{CheckpointStore, StagingArea};
 use crate::storage::state::internal::{
-    BlockItem, Collection, Garbage, LiveState, Located, RecordedFile, RowStub, StateBytes, StateRules,
-    Survey, ValueFiles,
+    BlockItem, Collection, DiskPressure, Garbage, LiveState, Located, RecordedFile, RowStub, StateBytes,
+    StateRules, Survey, ValueFiles,
 };
 use crate::storage::{Checkpoint, StorageError};
 use crate::types::{Instant, LogPosition, RowRevision};
@@ -44,6 +48,7 @@ const VALUE_BYTES_MIN: usize = 32;
 struct Committed {
     checkpoint: Checkpoint,
     files: Vec<RecordedFile>,
+    value_bytes: u64,
 }
 
 /// What is kept of a node's state when its process ends.
@@ -59,6 +64,7 @@ pub(super) struct StateDisk {
     is_damaged: bool,
     /// The earlier checkpoints of this generation, each with its count of records. Only runs with damage keep them.
     earlier: Vec<(usize, Committed)>,
+    volume: Volume,
 }
 
 impl Default for StateDisk {
@@ -71,8 +77,13 @@ impl Default for StateDisk {
             is_full: false,
             is_damaged: false,
             earlier: Vec::new(),
+            volume: Volume::default(),
         }
     }
+}
+
+fn full() -> StorageError {
+    StorageError::disk("write", Path::new("values"))(io::ErrorKind::StorageFull.into())
 }
 
 fn large(record: &StateRecord) -> Option<&Row> {
@@ -133,7 +144,7 @@ struct SimRewrite {
 
 /// A generation next to the current one; a crash leaves nothing of it.
 pub(super) struct SimStaging {
-    disk: Arc<Mutex<StateDisk>>,
+    place: SharedStateDisk,
     records: Vec<BlockItem>,
     values: ValueFiles<SimFiles>,
 }
@@ -154,6 +165,7 @@ impl SharedStateDisk {
     }
 
     fn open_tolerant(&self, tolerates_damage: bool) -> Result<SimState, StorageError> {
+        self.check(Failing::StateReads)?;
         let disk = self.disk();
         if disk.is_damaged {
             return Err(StorageError::damaged(Path::new("sled"), "a bad checksum"));
@@ -264,7 +276,11 @@ impl SimState {
     }
 
     fn record(&self) {
-        let committed = Committed { checkpoint: self.checkpoint.clone(), files: self.values.recorded() };
+        let committed = Committed {
+            checkpoint: self.checkpoint.clone(),
+            files: self.values.recorded(),
+            value_bytes: self.values.size_bytes(),
+        };
         let disk = &mut *self.disk();
         disk.earlier.extend(self.tolerates_damage.then(|| (disk.records.len(), committed.clone())));
         disk.current = committed;
@@ -333,6 +349,11 @@ impl SimState {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn fits(&self, records: &[StateRecord]) -> bool {
+        let bytes = records.iter().map(|record| record.stored_bytes() as u64);
+        self.place().free_bytes().is_none_or(|free_bytes| bytes.sum::<u64>() <= free_bytes)
+    }
+
     fn covers(&self, position: LogPosition) -> bool {
         position.index <= self.checkpoint.applied.index
     }
@@ -359,14 +380,18 @@ impl CheckpointStore for SimState {
         Ok(())
     }
 
-    fn make_room(&mut self, _: &[StateRecord]) -> Result<bool, StorageError> {
+    fn make_room(&mut self, records: &[StateRecord]) -> Result<bool, StorageError> {
         let is_due = self.is_due.take();
         self.due_checkpoints += u64::from(is_due);
         let is_crowded = is_due && self.due_checkpoints.is_multiple_of(CROWDED_EVERY);
-        Ok(!self.disk().is_full && !is_crowded)
+        Ok(!self.disk().is_full && !is_crowded && self.fits(records))
     }
 
     fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
+        self.place().check(Failing::StateWrites)?;
+        if !self.fits(records) {
+            return Err(full());
+        }
         let Checkpoint { revision, applied, .. } = self.checkpoint;
         let is_late = |record: &&StateRecord| match record {
             StateRecord::Row(row) => row.revision().main <= revision,
@@ -395,7 +420,7 @@ impl CheckpointStore for SimState {
     }
 
     fn stage(&self) -> Result<SimStaging, StorageError> {
-        Ok(SimStaging { disk: Arc::clone(&self.disk), records: Vec::new(), values: self.values.sibling() })
+        Ok(SimStaging { place: self.place(), records: Vec::new(), values: self.values.sibling() })
     }
 
     /// Durable at once, with any checkpoint that was under way: nothing may be lost that an acknowledgement depends on.
@@ -415,11 +440,18 @@ impl CheckpointStore for SimState {
         self.checkpoint = Checkpoint { installed: true, ..checkpoint };
         if let Some(home) = self.home.take() {
             let is_full = home.disk().is_full;
-            *home.disk() = StateDisk { is_full, ..mem::take(&mut self.disk()) };
+            let mut volume = home.volume(mem::take);
+            volume.copies += 1;
+            *home.disk() = StateDisk { is_full, volume, ..mem::take(&mut self.disk()) };
             self.disk = home.0;
         }
         self.record();
-        Ok(())
+        self.place().check(Failing::StateReads)
+    }
+
+    fn pressure(&self) -> DiskPressure {
+        let is_exhausted = self.place().free_bytes().is_some_and(|free_bytes| free_bytes < RESERVE_BYTES / 4);
+        if is_exhausted { DiskPressure::Exhausted } else { DiskPressure::None }
     }
 
     fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
@@ -482,9 +514,8 @@ impl StagingArea for SimStaging {
     }
 
     fn seal(&mut self) -> Result<(), StorageError> {
-        let is_full = self.disk.lock().unwrap_or_else(PoisonError::into_inner).is_full;
-        let full = || StorageError::disk("write", Path::new("staging"))(io::ErrorKind::StorageFull.into());
-        if is_full { Err(full()) } else { Ok(()) }
+        self.place.check(Failing::StateWrites).and(self.place.check(Failing::SnapshotWrites))?;
+        if self.place.disk().is_full { Err(full()) } else { Ok(()) }
     }
 }
 

@@ -128,6 +128,7 @@ impl Trio {
             is_stateless: false,
             is_leaving: false,
             beyond_log: &[],
+            low_disks: &[].into(),
             first_entry: crate::types::LogIndex(1),
             heard: &own.heard,
         });

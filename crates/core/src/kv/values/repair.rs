@@ -143,7 +143,7 @@ impl Repairs {
         std::mem::take(&mut self.state().done)
     }
 
-    /// Records that the start left committed entries to the running replica, because one of them needs a value from a peer.
+    /// Records that the start left committed entries to the running replica, because one of them needs a value from a peer, or more room.
     pub fn note_cut_replay(&self) {
         self.state().has_cut_replay = true;
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::super::internal::{DiskRoom, set_room};
+use super::super::internal::{Advice, DiskFacts, set_advice, set_disk, set_watched};
 use super::super::{
     ApplyInput, Committed, Configuration, Effect, Entry, Event, HaltReason, HardState, LogInput, Message,
     Proposal, Raft, RoleName, Settings,
@@ -171,10 +171,12 @@ impl TestCluster {
         self.work(id, Todo::from([(event, None)]));
     }
 
-    pub(super) fn set_room(&mut self, id: NodeId, room: DiskRoom) {
+    pub(super) fn set_room(&mut self, id: NodeId, disk: DiskFacts, advice: Advice, watched: Vec<NodeId>) {
         let Some(raft) = self.nodes.get_mut(&id).and_then(|node| node.raft.as_mut()) else { return };
         let (mut effects, mut todo) = (Vec::new(), Todo::new());
-        set_room(raft, self.now, room, &mut effects);
+        set_watched(raft, watched.into_iter().collect());
+        set_advice(raft, self.now, advice);
+        set_disk(raft, self.now, disk, &mut effects);
         for effect in effects {
             self.carry_out(id, effect, &mut todo);
         }

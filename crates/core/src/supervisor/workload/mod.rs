@@ -294,7 +294,7 @@ fn of_rollout(step: RolloutStep, view: &ReleaseView) -> ReleaseStep {
         RolloutStep::Done => {
             let held: Vec<_> = view.outdated().iter().map(|facts| facts.pod.name.as_str()).collect();
             ReleaseStep::RolloutHeld(format!(
-                "the rollout is held at partition {}: lower upgrade.partition to update {}",
+                "the rollout is held at partition {}: if the updated pods work, lower upgrade.partition to update {}",
                 view.staging.partition,
                 held.join(", ")
             ))

@@ -52,7 +52,11 @@ pub(in crate::api) async fn admit(
         let longest = terms.timeout.map_or(START_WAIT_MAX, |timeout| timeout.min(START_WAIT_MAX));
         Box::pin(service.lifecycle().await_start(terms.started + longest)).await.map_err(|error| {
             RequestError {
-                failure: RequestFailure::Unfit,
+                failure: if error.failure == RequestFailure::WriteTurnedAway {
+                    error.failure
+                } else {
+                    RequestFailure::Unfit
+                },
                 detail: format!("this node is not ready: {error}").into(),
                 ..error
             }

@@ -10,6 +10,7 @@ use super::{Apply, ApplyError, BatchOutput, Core, ReplicaLog, SharedStore, Unapp
 
 use crate::kv::internal::stored_bytes;
 use crate::kv::internal::{StateMachine, StateRecord};
+use crate::plant::internal::StatePlant;
 use crate::plant::{Plant, Planted};
 use crate::raft::{
     self, ApplyInput, Committed, Entry, HardState, IndexedConfigurations, Raft, SettingsError,
@@ -131,7 +132,7 @@ pub fn recover<F: Files, S: CheckpointStore>(
         apply.repair_through(cache, has_state);
     }
     if has_state {
-        replay(&mut wal, &mut apply, found.commit_index, &mut state)?;
+        replay(&mut wal, &mut apply, found.commit_index, &mut state, planted)?;
     }
     // Those were counted when they happened.
     apply.take_history_cuts();
@@ -152,6 +153,7 @@ pub fn recover<F: Files, S: CheckpointStore>(
     let state = Arc::new(Mutex::new(state));
     let mut raft = Raft::new(now, node_id, settings, seed, found.hard_state, log)?;
     raft::internal::rewind_apply(&mut raft, has_state.then_some(applied));
+    raft::internal::forget_replayed(&mut raft, wal.first_index().prev());
     Ok(RecoveredReplica {
         core: Core::new(raft, applied),
         log: ReplicaLog::new(wal, Arc::clone(&state), shelf.clone()),
@@ -200,36 +202,48 @@ fn with_covered(
     in_log
 }
 
-/// Applies entries up to `through`, and brings the checkpoint up to there.
+/// Applies entries up to `through`, and brings the checkpoint up to there. With repairs, it leaves to the running replica what needs
+/// a peer or more room, so that the member votes meanwhile.
 fn replay<F: Files, S: CheckpointStore>(
     wal: &mut Wal<F>,
     apply: &mut Apply,
     through: LogIndex,
     state: &mut S,
+    planted: Planted,
 ) -> Result<(), RecoveryError> {
+    let frees_log = !StatePlant::ReplayKeepsLog.is_in(planted);
+    // The log is freed a segment at a time, so a larger piece would need more room than the budget holds.
+    let piece_bytes = PIECE_BYTES.min(wal.segment_bytes() as usize);
     while apply.applied() < through {
-        // On a full disk, the checkpoints of the replay may fit only in the space of dead records.
-        if state.pressure() == DiskPressure::Exhausted && state.needs_rewrite(stored_bytes(&apply.store()))? {
-            state.begin_reclaim(apply.checkpoint().applied, &apply.view())?;
-            while state.continue_rewrite()? {}
+        // On a full disk, the checkpoints of the replay may fit only in the space of what it has replayed, and of dead records.
+        if state.pressure() == DiskPressure::Exhausted {
+            if frees_log {
+                wal.compact(state.checkpoint().applied.index)?;
+            }
+            if state.needs_rewrite(stored_bytes(&apply.store()))? {
+                state.begin_reclaim(apply.checkpoint().applied, &apply.view())?;
+                while state.continue_rewrite()? {}
+            }
         }
-        let entries = wal.read(apply.applied().next(), through, PIECE_BYTES)?;
+        let entries = wal.read(apply.applied().next(), through, piece_bytes)?;
         let committed = entries.into_iter().map(|entry| Committed { entry, proposal: None });
         let mut out = BatchOutput::default();
         let applied = apply.apply_batch(vec![ApplyInput::Entries(committed.collect())], &mut out);
         // The peers that have the value may be waiting for one of this member's, so only a running replica asks them.
-        let deferred = apply
-            .take_interrupted(Duration::ZERO)
-            .and(state.value_cache())
-            .filter(|cache| cache.repairs.is_enabled());
-        if deferred.is_none() {
+        let repairs = state.value_cache().filter(|cache| cache.repairs.is_enabled());
+        let is_deferred = apply.take_interrupted(Duration::ZERO).is_some() && repairs.is_some();
+        if !is_deferred {
             applied.map_err(ApplyError::into_cause::<RecoveryError>)?;
         }
         if apply.applied() > state.checkpoint().applied.index {
-            state.write(&out.changes)?;
-            state.commit(apply.checkpoint())?;
+            if repairs.is_some() && frees_log && !state.make_room(&out.changes)? {
+                apply.unwritten = Some(out.changes);
+            } else {
+                state.write(&out.changes)?;
+                state.commit(apply.checkpoint())?;
+            }
         }
-        if let Some(cache) = deferred {
+        if let Some(cache) = repairs.filter(|_| is_deferred || apply.unwritten.is_some()) {
             cache.repairs.note_cut_replay();
             break;
         }

@@ -125,7 +125,7 @@ pub enum SnapshotRefused {
     /// The same, once there is more disk space.
     #[error("not enough disk space for a snapshot: {0}")]
     NoRoom(String),
-    /// The disk failed; the process ends.
+    /// The disk failed.
     #[error(transparent)]
     Failed(#[from] StorageError),
 }

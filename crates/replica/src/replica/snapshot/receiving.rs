@@ -3,8 +3,11 @@
 
 use std::time::Duration;
 
-use super::{Chunk, Header, IncomingSnapshot, Shelf, SnapshotRefused};
+use kuberaft_core::internal::{DiskBudget, SnapshotGate, SnapshotIntake};
+
+use super::{Chunk, Header, IncomingSnapshot, ReceivedSnapshot, Shelf, SnapshotRefused};
 use crate::raft::Event;
+use crate::storage::internal::disk_fault;
 use crate::storage::space::NoRoom;
 use crate::storage::{StagingArea, StorageError};
 use crate::types::{Instant, NodeId, Term};
@@ -12,8 +15,9 @@ use crate::types::{Instant, NodeId, Term};
 /// A snapshot of which nothing came for so long is discarded: nobody will continue it.
 const ABANDONED: Duration = Duration::from_mins(1);
 
-/// A state with this many bytes for each key is taken to consist of large values, which are stored only once.
-const LARGE_KEY_BYTES: u64 = 4 << 10;
+/// After an error of the disk, the next snapshot waits so long. The pause doubles, because each attempt costs the leader a whole read.
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+const FAILURE_DOUBLINGS_MAX: u32 = 4;
 
 /// The snapshot that a node receives. Free space is passed in as bytes, `u64::MAX` if it is not known.
 pub struct Receiving<G> {
@@ -32,6 +36,21 @@ pub struct Receiving<G> {
     has_misjudged: bool,
     /// The node has no state, so a failed attempt costs it nothing that it has.
     is_stateless: bool,
+    /// The free space that the incoming snapshot must leave.
+    floor_bytes: u64,
+    gate: SnapshotGate,
+    gated: Option<GatedSnapshot<G>>,
+    intake: SnapshotIntake,
+    /// How many attempts in a row the disk has failed, and when the next may begin.
+    failures: (u32, Instant),
+}
+
+/// A snapshot that is whole. Until the gate opens, its last chunk counts as lacking.
+struct GatedSnapshot<G> {
+    from: NodeId,
+    header: Header,
+    last_chunk: u64,
+    content: ReceivedSnapshot<G>,
 }
 
 impl<G: StagingArea> Receiving<G> {
@@ -50,13 +69,18 @@ impl<G: StagingArea> Receiving<G> {
             replaced_bytes: 0,
             has_misjudged: false,
             is_stateless: false,
+            floor_bytes: reserve_bytes,
+            gate: SnapshotGate::Open,
+            gated: None,
+            intake: SnapshotIntake::default(),
+            failures: (0, Instant(0)),
         }
     }
 
     /// Discards a snapshot that nobody continues. To be called now and then.
     pub fn expire(&mut self, now: Instant) {
         if now.since(self.touched) > ABANDONED {
-            self.incoming = None;
+            (self.incoming, self.gated, self.intake.failure) = (None, None, None);
         }
     }
 
@@ -81,6 +105,14 @@ impl<G: StagingArea> Receiving<G> {
         if self.complete == Some(header.id) {
             return Ok(None);
         }
+        if self.gate == SnapshotGate::Closed || now < self.failures.1 {
+            (self.incoming, self.gated) = (None, None);
+            return Err(SnapshotRefused::NotNow("this node's disk is failing"));
+        }
+        if let Some(gated) = self.gated.as_ref().filter(|gated| gated.header == header && gated.from == from)
+        {
+            return Ok(Some(gated.last_chunk));
+        }
         if let Some(incoming) = &self.incoming {
             if incoming.header == header && incoming.from == from {
                 return Ok(Some(incoming.next_chunk));
@@ -93,7 +125,9 @@ impl<G: StagingArea> Receiving<G> {
         if !self.shelf.is_empty() {
             return Err(SnapshotRefused::NotNow("another snapshot is waiting to be installed"));
         }
-        self.incoming = None;
+        (self.incoming, self.gated) = (None, None);
+        self.floor_bytes =
+            DiskBudget::new(self.reserve_bytes).snapshot_floor(free_bytes, self.replaced_bytes);
         self.check_room(&header, G::disk_bytes_max(header.bytes_max), free_bytes)?;
         let staging = stage().map_err(|error| self.refused(error.into()))?;
         self.is_short = false;
@@ -115,12 +149,15 @@ impl<G: StagingArea> Receiving<G> {
         id: u64,
         chunk: &Chunk,
     ) -> Result<Option<Event>, SnapshotRefused> {
+        if let Some(gated) = self.gated.take_if(|gated| gated.header.id == id && gated.from == from) {
+            return self.pass_gate(gated).map(Some);
+        }
         let is_meant = |incoming: &mut IncomingSnapshot<G>| incoming.header.id == id && incoming.from == from;
         let Some(mut incoming) = self.incoming.take_if(is_meant) else {
             return Err(SnapshotRefused::Outdated("another snapshot replaced it"));
         };
         self.touched = now;
-        match incoming.take(chunk) {
+        match incoming.take(chunk).inspect(|_| self.intake.chunks += 1) {
             Ok(true) => return self.finish(incoming).map(Some).map_err(|refused| self.refused(refused)),
             Ok(false) => {
                 let checked = self.check_room(&incoming.header, incoming.disk_bytes_left(), free_bytes);
@@ -139,8 +176,19 @@ impl<G: StagingArea> Receiving<G> {
 
     /// Everything is there: checks it as a whole.
     fn finish(&mut self, incoming: IncomingSnapshot<G>) -> Result<Event, SnapshotRefused> {
-        let (from, Header { id, term, session, snapshot, .. }) = (incoming.from, incoming.header.clone());
-        let staged = self.shelf.put(incoming.finish()?);
+        let (from, header, last_chunk) = (incoming.from, incoming.header.clone(), incoming.next_chunk - 1);
+        let content = incoming.finish()?;
+        (self.intake.failure, self.failures.0) = (None, 0);
+        self.pass_gate(GatedSnapshot { from, header, last_chunk, content })
+    }
+
+    fn pass_gate(&mut self, gated: GatedSnapshot<G>) -> Result<Event, SnapshotRefused> {
+        if self.gate != SnapshotGate::Open {
+            self.gated = Some(gated);
+            return Err(SnapshotRefused::NotNow("this node has yet to record the repair"));
+        }
+        let GatedSnapshot { from, header: Header { id, term, session, snapshot, .. }, content, .. } = gated;
+        let staged = self.shelf.put(content);
         self.complete = Some(id);
         tracing::info!(%from, position = %snapshot.position, "received a snapshot");
         Ok(Event::SnapshotReceived { from, term, session, snapshot, staged })
@@ -158,22 +206,29 @@ impl<G: StagingArea> Receiving<G> {
             // It may have deleted its state for this snapshot, so only a disk that is really full may stop it.
             () if self.is_stateless => header.bytes_max.min(whole_max),
             () if self.has_misjudged => whole_max,
-            () => expected_disk_bytes::<G>(header.keys, header.bytes_max),
+            () => expected_disk_bytes::<G>(header.bytes_max),
         };
         let needed = u128::from(bytes_max) * u128::from(whole) / u128::from(whole_max.max(1));
-        let reserve_bytes =
-            if whole < self.replaced_bytes { self.reserve_bytes / 8 } else { self.reserve_bytes };
-        let checked = NoRoom::check(u64::try_from(needed).unwrap_or(u64::MAX), reserve_bytes, free_bytes);
+        let needed_bytes = *self.intake.needed_bytes.insert(u64::try_from(needed).unwrap_or(u64::MAX));
+        let checked = NoRoom::check(needed_bytes, self.floor_bytes, free_bytes);
         checked.map_err(|no_room| self.refused(SnapshotRefused::NoRoom(no_room.to_string())))
     }
 
-    /// Logs want of room once.
+    /// Counts a refusal, and logs its cause once.
     fn refused(&mut self, refused: SnapshotRefused) -> SnapshotRefused {
         let refused = match refused {
             // What is staged is a database of its own, and is discarded: log and state have not failed.
             SnapshotRefused::Failed(error) if error.is_full() => SnapshotRefused::NoRoom(error.to_string()),
             refused => refused,
         };
+        self.intake.refused += u64::from(matches!(refused, SnapshotRefused::NoRoom(_)));
+        if let SnapshotRefused::Failed(error) = &refused {
+            let pause = FAILURE_PAUSE * (1 << self.failures.0.min(FAILURE_DOUBLINGS_MAX));
+            self.failures = (self.failures.0.saturating_add(1), self.touched.after(pause));
+            if std::mem::replace(&mut self.intake.failure, disk_fault(error)).is_none() {
+                tracing::error!("a snapshot from the leader is discarded: {error}");
+            }
+        }
         if let SnapshotRefused::NoRoom(why) = &refused
             && !std::mem::replace(&mut self.is_short, true)
         {
@@ -183,20 +238,32 @@ impl<G: StagingArea> Receiving<G> {
     }
 }
 
-/// Returns the disk space that a receiver demands for a snapshot of so many keys and stored bytes.
+/// Returns the disk space that a receiver demands before it begins a snapshot of so many stored bytes. The worst case is several times
+/// as much, and would shut a member out of a disk that has held the state before. What it really takes is measured as it comes.
 #[must_use]
-pub fn expected_disk_bytes<G: StagingArea>(keys: u64, bytes: u64) -> u64 {
-    let worst = G::disk_bytes_max(bytes);
-    // The worst case is several times the usual one, and would shut a member out of a disk that has held the state before.
-    let likely = G::disk_bytes_max(0).saturating_add(bytes).saturating_add(bytes / 8);
-    if bytes / keys.max(1) >= LARGE_KEY_BYTES { likely.min(worst) } else { worst }
+pub fn expected_disk_bytes<G: StagingArea>(bytes: u64) -> u64 {
+    G::disk_bytes_max(0).saturating_add(bytes).saturating_add(bytes / 8).min(G::disk_bytes_max(bytes))
 }
 
-/// Sets what the present state takes on disk; `None` if there is none. A smaller snapshot may use most of the reserve: it is how a
-/// member with a full disk learns of the deletes that have made room on the others.
+/// Sets what the present state takes on disk; `None` if there is none.
 pub fn set_replaced_bytes<G>(receiving: &mut Receiving<G>, bytes: Option<u64>) {
     receiving.replaced_bytes = bytes.unwrap_or(0);
     receiving.is_stateless = bytes.is_none();
+}
+
+/// Sets how far the supervisor lets a snapshot get.
+pub fn set_gate<G>(receiving: &mut Receiving<G>, gate: SnapshotGate) {
+    receiving.gate = gate;
+}
+
+/// Returns what the supervisor is to know.
+#[must_use]
+pub fn intake<G>(receiving: &Receiving<G>) -> SnapshotIntake {
+    let is_whole = receiving.gated.is_some();
+    let is_staged = is_whole || !receiving.shelf.is_empty();
+    let needed_bytes =
+        receiving.incoming.as_ref().and(receiving.intake.needed_bytes).or(is_staged.then_some(0));
+    SnapshotIntake { is_whole, needed_bytes, ..receiving.intake.clone() }
 }
 
 #[cfg(test)]

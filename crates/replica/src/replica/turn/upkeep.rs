@@ -1,15 +1,28 @@
 //! What the core is told besides events: how much room the disks have, the time of day, and that time passes without any entry.
 
+use std::collections::BTreeSet;
+
 use super::{Dispatcher, Waiters};
 use crate::kv::access::{AccessChange, Principal};
 use crate::kv::internal::WallTime;
 use crate::kv::{Submission, Work};
-use crate::raft::internal::DiskRoom;
-use crate::types::Instant;
+use crate::raft::internal::{Advice, DiskFacts};
+use crate::types::{Instant, NodeId};
 
-/// Tells the core what is known of disks now.
-pub fn set_disk_room<W: Waiters>(dispatcher: &mut Dispatcher<W>, now: Instant, room: DiskRoom) {
-    dispatcher.core.set_room(now, room, &mut dispatcher.out);
+/// The core's inputs that change seldom.
+#[derive(Clone, Default)]
+pub struct Circumstances {
+    /// From the storage.
+    pub disk: DiskFacts,
+    /// From the supervisor.
+    pub advice: Advice,
+    /// From the transport: the members that have watchers.
+    pub watched: BTreeSet<NodeId>,
+}
+
+/// Tells them to the core.
+pub fn set_circumstances<W: Waiters>(dispatcher: &mut Dispatcher<W>, now: Instant, known: Circumstances) {
+    dispatcher.core.set_circumstances(now, known, &mut dispatcher.out);
 }
 
 /// Tells the core what the wall clock shows at `now`. Call it before each turn, because that clock can be set.
@@ -26,7 +39,7 @@ pub fn request_upkeep<W: Waiters>(dispatcher: &mut Dispatcher<W>) {
 }
 
 /// Tells the core that its connection to `peer` broke, and that a new one was refused.
-pub fn note_refused<W: Waiters>(dispatcher: &mut Dispatcher<W>, now: Instant, peer: crate::types::NodeId) {
+pub fn note_refused<W: Waiters>(dispatcher: &mut Dispatcher<W>, now: Instant, peer: NodeId) {
     dispatcher.core.note_refused(now, peer);
 }
 

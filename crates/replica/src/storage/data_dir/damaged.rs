@@ -7,7 +7,6 @@
 //! ```
 
 use std::fs::{self, File};
-use std::io::Write;
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -60,9 +59,22 @@ pub fn is_read_error(error: &StorageError) -> bool {
         if source.raw_os_error() == Some(Errno::IO.raw_os_error()))
 }
 
-/// Returns whether a file, or all files below a directory, can be read to their ends.
+/// Returns whether the disk has failed on the state in the directory `root`, which says nothing about the log and the votes.
 #[must_use]
-pub fn is_readable(path: &Path) -> bool {
+pub fn is_state_error(root: &Path, error: &StorageError) -> bool {
+    matches!(error, StorageError::Disk { path, .. } if SledStore::owns(&root.join("data"), path))
+}
+
+/// Returns whether a file or database that has failed is worth another start. It is only read, so no failed flush is repeated.
+#[must_use]
+pub fn works_again(path: &Path) -> bool {
+    // The error may have been that it could not be created.
+    path.ancestors().find(|above| above.is_dir()).is_some_and(takes_new_files)
+        && (!path.exists() || is_readable(path))
+}
+
+/// Returns whether a file, or all files below a directory, can be read to their ends.
+fn is_readable(path: &Path) -> bool {
     if path.is_dir() {
         fs::read_dir(path)
             .is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(|entry| is_readable(&entry.path()))))
@@ -85,7 +97,7 @@ pub fn is_readable(path: &Path) -> bool {
 pub fn takes_new_files(directory: &Path) -> bool {
     let (path, content) = (directory.join("disk-check"), vec![0x5a; 1 << 16]);
     let written =
-        File::create(&path).and_then(|mut file| file.write_all(&content).and_then(|()| file.sync_all()));
+        File::create(&path).and_then(|file| file.write_all_at(&content, 0).and_then(|()| file.sync_all()));
     let works = written.and_then(|()| fs::read(&path)).is_ok_and(|read| read == content);
     fs::remove_file(&path).is_ok() && works
 }
@@ -95,7 +107,7 @@ pub fn takes_new_files(directory: &Path) -> bool {
 pub enum DamageSigns {
     /// Content that is not what was written.
     Content,
-    /// Also read errors, because they have lasted on a disk that otherwise works.
+    /// Also read errors, and any error of the state, because they have lasted on a disk that otherwise works.
     ContentAndReadErrors,
 }
 
@@ -158,10 +170,11 @@ pub fn examine(
     let (has_identity, has_log) = (database.is_some(), Wal::exists(&OsFiles, &wal)?);
     let log = has_log.then(|| signs.unless_damaged(inspect(&OsFiles, &wal, Some(owner), &mut |_| {})));
     let log = log.transpose()?.flatten().map(|inspected| inspected.recovered);
-    let state = database
-        .map(|database| signs.unless_damaged(SledStore::open_copy(database, &data, &data, true)))
-        .transpose()?
-        .flatten();
+    let open = |database| match SledStore::open_copy(database, &data, &data, true) {
+        Err(error) if signs == DamageSigns::ContentAndReadErrors && is_state_error(root, &error) => Ok(None),
+        opened => signs.unless_damaged(opened),
+    };
+    let state = database.map(open).transpose()?.flatten();
     if let Some(state) = state.as_ref().filter(|_| has_log && log.is_none()) {
         state.cache_values(0);
         let is_intact = signs.unless_damaged(state.restore(&mut drop))?.is_some();

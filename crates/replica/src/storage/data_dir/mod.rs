@@ -71,8 +71,8 @@ pub use set_aside::{Tombstone, kept_aside, set_aside};
 #[doc(hidden)]
 pub mod internal {
     pub use super::damaged::{
-        DamageSigns, DamagedData, Examination, examine, is_read_error, is_readable, loss_of, state_bytes,
-        takes_new_files,
+        DamageSigns, DamagedData, Examination, examine, is_read_error, is_state_error, loss_of, state_bytes,
+        takes_new_files, works_again,
     };
     pub use super::notes::{ScrubPlace, record_notes, record_repairs, recorded_notes, recorded_repairs};
     pub use super::opened::{OpenedData, open_without_state};

@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::sled_handle::SledHandle;
 use crate::storage::data_dir::sync;
 use crate::storage::descriptors::{are_used_up, wait_for};
 use crate::storage::files::{File as _, Files, OsFiles};
@@ -42,8 +43,8 @@ const OPENED: &str = "opened";
 #[derive(Clone)]
 pub(in crate::storage) struct Database {
     path: PathBuf,
-    db: sled::Db,
-    meta: sled::Tree,
+    db: SledHandle<sled::Db>,
+    meta: SledHandle<sled::Tree>,
     /// sled's file. It stays usable if its name is lost, until the directory has been written anew.
     file: Arc<File>,
 }
@@ -96,8 +97,8 @@ impl Database {
         if let Ok(file) = OsFiles.open_read_only(&name) {
             file.forget_cached();
         }
-        let db = open_free(path, &config)?;
-        let meta = guarded(path, || db.open_tree(META))?;
+        let db = SledHandle::new(open_free(path, &config)?);
+        let meta = SledHandle::new(guarded(path, || db.open_tree(META))?);
         let file = Arc::new(OsFiles.open(&name).map_err(StorageError::disk("open", &name))?);
         let database = Self { path: path.to_owned(), db, meta, file };
         let opened: u64 = database.get(OPENED)?.unwrap_or(0);
@@ -184,8 +185,8 @@ impl Database {
         &self.path
     }
 
-    pub(super) fn tree(&self, name: &str) -> Result<sled::Tree, StorageError> {
-        guarded(&self.path, || self.db.open_tree(name))
+    pub(super) fn tree(&self, name: &str) -> Result<SledHandle<sled::Tree>, StorageError> {
+        guarded(&self.path, || self.db.open_tree(name)).map(SledHandle::new)
     }
 
     /// Reads an item of `meta`.

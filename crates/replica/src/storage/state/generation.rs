@@ -50,7 +50,7 @@ pub(super) struct Generation {
     pub(super) number: u64,
     path: PathBuf,
     pub(super) database: Database,
-    blocks: sled::Tree,
+    blocks: super::sled_handle::SledHandle<sled::Tree>,
     block: Block,
     /// The first block whose key is not made yet.
     keyed_until: u64,

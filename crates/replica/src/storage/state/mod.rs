@@ -31,6 +31,7 @@ mod rewrite;
 mod rules;
 mod scratch;
 mod sled_copy;
+mod sled_handle;
 mod sled_state;
 mod store;
 #[cfg(test)]

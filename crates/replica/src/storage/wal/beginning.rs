@@ -60,6 +60,10 @@ impl<F: Files> Wal<F> {
         Ok(())
     }
 
+    pub(crate) fn segment_bytes(&self) -> u32 {
+        self.options.segment_bytes
+    }
+
     pub(crate) fn has_segment(&self, path: &Path) -> bool {
         self.segments.iter().any(|segment| segment.path == path)
     }

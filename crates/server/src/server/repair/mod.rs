@@ -5,10 +5,12 @@ mod replacing;
 
 use std::io;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::internal::{Diagnosis, Loss, RepairKind, RepairPlan, RepairRecord};
+use kuberaft_core::internal::{
+    Diagnosis, DiskFault, EarlierStarts, Loss, RepairKind, RepairPlan, RepairRecord,
+};
 use kuberaft_types::internal::Backoff;
 use tokio::task::spawn_blocking;
 
@@ -21,21 +23,23 @@ use crate::config::NodeSettings;
 use crate::driver::{ReplicaFailure, unix_ms};
 use crate::storage::StorageError;
 use crate::storage::data_dir::internal::{
-    DamageSigns, Examination, examine, is_read_error, record_repairs, recorded_repairs, takes_new_files,
+    DamageSigns, Examination, examine, is_read_error, is_state_error, record_repairs, recorded_repairs,
+    takes_new_files,
 };
+use crate::storage::internal::disk_fault;
 use crate::storage::wal::Options;
 
 /// The last life's peer port holds the directory until its connections have closed.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 /// A read error counts as damage once so many starts in a row have met one, with this pause between them.
-const UNREADABLE_STARTS: usize = 3;
+pub(super) const UNREADABLE_STARTS: usize = 3;
 const UNREADABLE_PAUSE: Duration = Duration::from_secs(2);
 
 /// Why a life has ended in a repair.
 pub(super) enum RepairCause {
     /// The process ends with this error if no repair is safe.
     Damage(ServerError),
-    /// The same for a start that could not read a file.
+    /// The same for a start that could not read a file, or write its state.
     Unreadable(StorageError),
     /// The leader's snapshot does not fit next to the state, and the leader has verified its own.
     NoRoom,
@@ -44,27 +48,29 @@ pub(super) enum RepairCause {
 /// Why a life begins without a state.
 #[derive(Clone)]
 pub(super) struct Stateless {
-    /// The file or database that could not be read, which may pass.
-    pub(super) unreadable: Option<PathBuf>,
+    pub(super) fault: Option<DiskFault>,
+}
+
+/// What a life takes over from those before it.
+pub(super) struct Restart {
+    /// If not, it starts with a stand-in.
+    pub(super) has_state: bool,
+    pub(super) earlier: EarlierStarts,
 }
 
 impl RepairCause {
-    /// Gives back an error that no repair is meant for.
-    pub(super) fn of(error: ServerError, repairs: bool) -> Result<Self, ServerError> {
+    /// Takes the error of a start in the directory `root`. Gives it back if no repair is meant for it.
+    pub(super) fn of_start(error: ServerError, repairs: bool, root: &Path) -> Result<Self, ServerError> {
         match error {
+            _ if !repairs => Err(error),
             ServerError::Storage(StorageError::Damaged(_))
             | ServerError::Replica(
                 ReplicaFailure::Storage(StorageError::Damaged(_)) | ReplicaFailure::DataLost,
-            ) if repairs => Ok(Self::Damage(error)),
+            ) => Ok(Self::Damage(error)),
+            ServerError::Storage(error) if is_read_error(&error) || is_state_error(root, &error) => {
+                Ok(Self::Unreadable(error))
+            }
             error => Err(error),
-        }
-    }
-
-    /// As [`RepairCause::of`], for a replica that has not started.
-    pub(super) fn of_start(error: ServerError, repairs: bool) -> Result<Self, ServerError> {
-        match error {
-            ServerError::Storage(error) if repairs && is_read_error(&error) => Ok(Self::Unreadable(error)),
-            error => Self::of(error, repairs),
         }
     }
 
@@ -77,7 +83,7 @@ impl RepairCause {
             ) => format!("the data directory is damaged: {damage}"),
             Self::Damage(_) => "the log is missing entries that this node acknowledged".into(),
             Self::Unreadable(error) => {
-                format!("a file cannot be read although the disk takes new ones ({error})")
+                format!("a file cannot be read or written although the disk takes new ones ({error})")
             }
             Self::NoRoom => "the leader's snapshot does not fit next to this node's outdated state".into(),
         }
@@ -196,11 +202,9 @@ impl Listening {
                 if matches!(cause, RepairCause::NoRoom) {
                     blocking(move || data.discard_state()).await?;
                 }
-                let unreadable = match cause {
-                    RepairCause::Unreadable(StorageError::Disk { path, .. }) => Some(path),
-                    _ => None,
-                };
-                return Ok(Some(Stateless { unreadable }));
+                let fault =
+                    if let RepairCause::Unreadable(error) = &cause { disk_fault(error) } else { None };
+                return Ok(Some(Stateless { fault }));
             }
             RepairPlan::GiveUp(guard) => Some(guard.to_string()),
             RepairPlan::Replace => replacing::run(self, data, record).await?,

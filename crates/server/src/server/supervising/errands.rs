@@ -1,15 +1,14 @@
 //! The supervisor's actions that wait for a disk, a peer or the store's lock. Each one runs as a task of its own.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_core::internal::{Errand, News};
+use kuberaft_core::internal::{Errand, News, RoomMeasure};
 use kuberaft_types::internal::Finding;
 use tokio::runtime;
 use tokio::task::spawn_blocking;
 
-use super::Dismissal;
+use super::Halted;
 use super::place::PlaceWatch;
 use crate::config::NodeSettings;
 use crate::driver::internal::{InternalHandle, SupervisedReplica};
@@ -20,9 +19,9 @@ use crate::server::overtaken::WitnessCalls;
 use crate::server::{kubernetes, repair};
 use crate::service::Service;
 use crate::service::internal::survey;
-use crate::storage::StorageError;
-use crate::storage::data_dir::internal::{is_readable, record_notes, record_repairs, state_bytes};
+use crate::storage::data_dir::internal::{record_notes, record_repairs, state_bytes, works_again};
 use crate::storage::space::free_bytes;
+use crate::storage::{StorageError, kept_aside};
 use crate::types::NodeId;
 
 /// Long, so that a learner that is always some seconds behind still gets to serve stale reads.
@@ -35,7 +34,6 @@ pub(super) struct Errands {
     pub(super) service: Arc<Service>,
     pub(super) calls: WitnessCalls,
     config: NodeSettings,
-    unreadable: Option<PathBuf>,
     place: PlaceWatch,
     announcer: Option<Announcer>,
     client_io: runtime::Handle,
@@ -49,7 +47,6 @@ impl Errands {
             service: Arc::clone(&node.listening.service),
             calls: node.inquiry.calls.clone(),
             config: node.listening.config.clone(),
-            unreadable: node.stateless.as_ref().and_then(|why| why.unreadable.clone()),
             announcer: node.kubernetes.as_ref().map(kubernetes::Kubernetes::announcer),
             client_io: runtime::Handle::current(),
         }
@@ -63,7 +60,7 @@ impl Errands {
         }
     }
 
-    pub(super) async fn run(self: Arc<Self>, errand: Errand) -> Result<Option<News>, Dismissal> {
+    pub(super) async fn run(self: Arc<Self>, errand: Errand) -> Result<Option<News>, Halted> {
         let replica = &self.replica;
         Ok(Some(match errand {
             Errand::Probe => {
@@ -73,14 +70,10 @@ impl Errands {
             Errand::Verify => News::Verified(
                 self.blocking(|own| Ok(SupervisedReplica(&own.replica).verify())).await == Some(true),
             ),
-            Errand::MeasureRoom => {
-                let (free_bytes, state_bytes) = self.blocking(Self::measure_room).await.unwrap_or_default();
-                News::RoomMeasured { free_bytes, state_bytes }
+            Errand::MeasureRoom => News::RoomMeasured(self.blocking(Self::measure_room).await),
+            Errand::Reread(path) => {
+                News::Reread(self.blocking(move |_| Ok(works_again(&path))).await == Some(true))
             }
-            Errand::Reread => News::Reread(
-                self.blocking(|own| Ok(own.unreadable.as_deref().is_some_and(is_readable))).await
-                    == Some(true),
-            ),
             Errand::Ask { name, attempt } => {
                 News::Answered { testimony: self.place.ask(&name, attempt).await.map(Box::new), name }
             }
@@ -122,10 +115,15 @@ impl Errands {
         result.inspect_err(|error| tracing::debug!(%error, "an errand of the supervisor has failed")).ok()
     }
 
-    fn measure_room(&self) -> Result<(i64, u64), StorageError> {
+    fn measure_room(&self) -> Result<RoomMeasure, StorageError> {
         let root = &self.config.data_dir;
-        let free = i64::try_from(free_bytes(root)?).unwrap_or(i64::MAX);
-        Ok((free.saturating_sub_unsigned(self.config.disk_reserve_bytes), state_bytes(root)?))
+        Ok(RoomMeasure {
+            free_bytes: free_bytes(root)?,
+            reserve_bytes: self.config.disk_reserve_bytes,
+            state_bytes: state_bytes(root)?,
+            // They only explain a finding, and somebody may be deleting them.
+            set_aside: kept_aside(root).unwrap_or_default(),
+        })
     }
 
     async fn hand_over(&self, to: NodeId) -> Option<News> {

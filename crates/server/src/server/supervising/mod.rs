@@ -5,9 +5,12 @@
 mod errands;
 mod place;
 
+use std::path::Path;
 use std::sync::Arc;
 
-use kuberaft_core::internal::{Action, Ending, Errand, Measurements, News, Supervisor, SupervisorStart};
+use kuberaft_core::internal::{
+    Action, Ending, Errand, Halt, Measurements, News, Supervisor, SupervisorStart,
+};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -16,32 +19,52 @@ use self::errands::Errands;
 use super::ServerError;
 use super::joining::Joining;
 use crate::driver::internal::{SupervisedReplica, replica_facts};
-use crate::driver::{self, Handle};
+use crate::driver::{self, Handle, ReplicaFailure};
 use crate::kv::internal::ValuePeers;
 use crate::service::internal::oversight;
-use crate::storage::data_dir::internal::{recorded_notes, recorded_repairs};
+use crate::storage::StorageError;
+use crate::storage::data_dir::internal::{is_state_error, recorded_notes, recorded_repairs};
 use crate::supervision::Spawned;
 use crate::transport::internal::{
     RepairPort, heard_bulletins, link_to, post_bulletin, serve_repairs, stream_changes, value_peers,
 };
 use crate::transport::{PeerDirectory, Peers};
-use crate::types::{LogIndex, LogPosition};
+use crate::types::LogPosition;
 
 /// News from other tasks that wait for a step. Peers repeat what is dropped.
 const NEWS_MAX: usize = 64;
 
-/// Why a replica must not go on.
-pub(super) enum Dismissal {
-    Decided(Ending),
-    /// Its peers have proved that this entry removed it.
-    Removed(LogIndex),
-    /// Its data is of another cluster.
-    Foreign(ServerError),
+/// What keeps a replica from going on, with the error that the process would exit with.
+pub(super) struct Halted(Halt, Box<ServerError>);
+
+impl Halted {
+    /// `root` is the data directory.
+    pub(super) fn of(error: ServerError, root: &Path) -> Self {
+        let halt = match &error {
+            ServerError::Replica(ReplicaFailure::Removed { index }) => Halt::Removed(*index),
+            ServerError::Replica(
+                ReplicaFailure::Storage(StorageError::Damaged(_)) | ReplicaFailure::DataLost,
+            ) => Halt::Damage,
+            ServerError::Replica(ReplicaFailure::Storage(error)) if is_state_error(root, error) => {
+                Halt::Installation
+            }
+            _ => Halt::Fatal,
+        };
+        Self(halt, error.into())
+    }
+}
+
+/// The supervisor's decision to end the replica.
+pub(super) struct Dismissal {
+    pub(super) ending: Ending,
+    /// The error of the [`Halted`] that it answers.
+    pub(super) cause: Option<ServerError>,
 }
 
 /// The running task.
 pub(super) struct Supervision {
     pub(super) dismissals: mpsc::Receiver<Dismissal>,
+    halts: mpsc::Sender<Halted>,
     /// Its receiver is dropped once the last records are stored.
     stop: watch::Sender<bool>,
     _task: Spawned,
@@ -63,6 +86,7 @@ impl Supervision {
             listed: node.kubernetes.is_none().then(|| listed.collect()),
             notes: recorded_notes(&config.data_dir),
             record: recorded_repairs(&config.data_dir),
+            earlier: node.restart.earlier.clone(),
         };
         let values = value_peers(peers.clone(), listening.peer_io.clone());
         if let Some(repairs) = SupervisedReplica(replica).repairs() {
@@ -73,6 +97,7 @@ impl Supervision {
         let port =
             RepairPort { replica: replica.clone(), metrics: listening.metrics.clone(), state, news: news_in };
         serve_repairs(&node.peer_service, port);
+        let (halts, halted) = mpsc::channel(1);
         let task = SupervisorTask {
             supervisor: Supervisor::new(driver::now(), driver::unix_ms(), start),
             errands: Arc::new(Errands::new(node, replica.clone())),
@@ -81,16 +106,31 @@ impl Supervision {
             directory: listening.directory.clone(),
             peers,
             dismiss,
+            halted,
+            cause: None,
         };
         node.inquiry.testify_to(replica.clone());
         let (stop, stopped) = watch::channel(false);
         let _on_peer_threads = listening.peer_io.enter();
         Self {
             dismissals,
+            halts,
             stop,
             _task: listening.tasks.spawn("supervisor", task.run(news, stopped)),
             _values: values,
         }
+    }
+
+    /// Asks the supervisor what becomes of a replica that has halted.
+    pub(super) async fn judge(&mut self, halted: Halted) -> Dismissal {
+        let unheard = self.halts.send(halted).await.err().map(|unsent| *unsent.0.1);
+        // What it has decided before it knew no longer counts.
+        while let Some(dismissal) = self.dismissals.recv().await {
+            if dismissal.cause.is_some() {
+                return dismissal;
+            }
+        }
+        Dismissal { ending: Ending::Exit, cause: unheard }
     }
 
     /// Stores the last records. Without the latest term in them, the next start would suspect a rollback.
@@ -103,11 +143,14 @@ impl Supervision {
 struct SupervisorTask {
     supervisor: Supervisor,
     errands: Arc<Errands>,
-    under_way: JoinSet<Result<Option<News>, Dismissal>>,
+    under_way: JoinSet<Result<Option<News>, Halted>>,
     is_storing: bool,
     directory: PeerDirectory,
     peers: Peers,
     dismiss: mpsc::Sender<Dismissal>,
+    halted: mpsc::Receiver<Halted>,
+    /// Of the halt that this step takes.
+    cause: Option<ServerError>,
 }
 
 impl SupervisorTask {
@@ -126,10 +169,11 @@ impl SupervisorTask {
                 () = SupervisedReplica(&errands.replica).needs_attention() => None,
                 Ok(()) = streams.changed() => None,
                 Ok(()) = stop.changed() => None,
+                Some(halted) = self.halted.recv() => Some(self.news_of(halted)),
                 Some(news) = told.recv() => Some(news),
                 caller = calls.recv() => caller.ok().map(|caller| News::Called(caller.into())),
                 Some(ended) = self.under_way.join_next() => match ended {
-                    Ok(ended) => ended.unwrap_or_else(|dismissal| self.dismiss.try_send(dismissal).ok().and(None)),
+                    Ok(ended) => ended.unwrap_or_else(|halted| Some(self.news_of(halted))),
                     // Without its news, a part of supervision would stand still. The end of this task ends the process.
                     Err(_panicked) => return,
                 },
@@ -138,6 +182,11 @@ impl SupervisorTask {
         drop(calls);
         drop((self, errands, stop));
         std::future::pending::<()>().await;
+    }
+
+    fn news_of(&mut self, Halted(halt, cause): Halted) -> News {
+        self.cause = Some(*cause);
+        News::Halted(halt)
     }
 
     fn step(&mut self, news: Vec<News>) {
@@ -154,11 +203,14 @@ impl SupervisorTask {
         for action in self.supervisor.step(driver::now(), &measured, news) {
             match action {
                 Action::Advise(advice) => replica.advise(advice),
+                Action::Ration(ration) => replica.ration(ration),
                 Action::Post(bulletin) => post_bulletin(&self.peers, &bulletin.encode().into()),
                 Action::Publish(state) => oversight(&self.errands.service).publish(state),
                 Action::Warn(what) => tracing::warn!("{what}"),
                 Action::Report { begun, ended } => self.errands.report(&begun, &ended),
-                Action::End(ending) => drop(self.dismiss.try_send(Dismissal::Decided(ending))),
+                Action::End(ending) => {
+                    drop(self.dismiss.try_send(Dismissal { ending, cause: self.cause.take() }));
+                }
                 Action::Errand(errand) => {
                     self.is_storing |= matches!(errand, Errand::Store { .. });
                     let runtime = self.errands.runtime_for(&errand);

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use kuberaft_core::internal::Halt;
 use tokio::sync::Mutex;
 
-use super::Dismissal;
+use super::Halted;
 use crate::config::Join;
-use crate::driver::Handle;
+use crate::driver::{Handle, ReplicaFailure};
 use crate::membership::Local;
 use crate::membership::internal::{Testimony, on_list};
 use crate::server::ServerError;
@@ -61,7 +62,7 @@ impl PlaceWatch {
         &self,
         known: &BTreeMap<String, Testimony>,
         rejoins: bool,
-    ) -> Result<bool, Dismissal> {
+    ) -> Result<bool, Halted> {
         let Some((query, testimony)) = self.whom(rejoins).await.zip(self.witness.own()) else {
             self.service.report_trouble(None, None);
             return Ok(false);
@@ -81,9 +82,11 @@ impl PlaceWatch {
         let judge_list = |list: &_, answers: &_| on_list(&testimony, list, answers, known);
         match self.check.lock().await.round(&asker, &query, judge_list, report).await {
             None => Ok(has_problem),
-            Some(Misplacement::Removed(index)) => Err(Dismissal::Removed(index)),
+            Some(Misplacement::Removed(index)) => {
+                Err(Halted::of(ReplicaFailure::Removed { index }.into(), &self.root))
+            }
             Some(Misplacement::OtherCluster(other)) => {
-                Err(Dismissal::Foreign(ServerError::OtherCluster { path: self.root.clone(), own, other }))
+                Err(foreign(ServerError::OtherCluster { path: self.root.clone(), own, other }))
             }
         }
     }
@@ -114,8 +117,12 @@ impl PlaceWatch {
         })
     }
 
-    pub(super) async fn read_latch(&self) -> Result<(), Dismissal> {
+    pub(super) async fn read_latch(&self) -> Result<(), Halted> {
         let Some(stateful_set) = &self.stateful_set else { return Ok(()) };
-        stateful_set.may_wake(self.replica.identity().0).await.map_err(Dismissal::Foreign)
+        stateful_set.may_wake(self.replica.identity().0).await.map_err(foreign)
     }
+}
+
+fn foreign(error: ServerError) -> Halted {
+    Halted(Halt::Foreign, error.into())
 }

@@ -108,7 +108,12 @@ impl Cluster {
 
     /// Returns until when a node's illness holds up an event of its process. A stage that hangs is timed from now on.
     pub(in crate::sim) fn hold_up(&mut self, node: usize, event: &SimEvent) -> Option<Instant> {
-        let (illness, until) = self.illness(node)?;
+        // A checkpoint that has failed is like one that hangs for as long as the process lives.
+        let failed = self.supervised(node).filter(|supervised| supervised.failed_state.is_some());
+        let failed =
+            failed.filter(|_| matches!(event, SimEvent::Checkpoint { .. } | SimEvent::ApplyDone { .. }));
+        let failed = failed.map(|_| (Illness::StalledCheckpoint, self.now.after(Duration::from_hours(1))));
+        let (illness, until) = failed.or_else(|| self.illness(node))?;
         let is_queue_full = self.process(node).changes.len() >= QUEUED_BATCHES_MAX;
         let stages: &[Stage] = match (illness, event) {
             (Illness::SlowCpu { period_ms }, _) => {

@@ -18,6 +18,8 @@ use crate::types::{Condition, Instant};
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The token of the writes that no client has asked for.
 pub(super) const CANARY: Token = Token { client: usize::MAX - 1, number: 0 };
+/// The same for deletes.
+pub(super) const DELETER: Token = Token { number: 1, ..CANARY };
 
 #[derive(Default)]
 pub(super) struct ClusterHealth {
@@ -84,15 +86,19 @@ impl Cluster {
         );
     }
 
+    pub(super) fn delete_canary(&mut self, node: usize) {
+        self.write_as(DELETER, node, Txn::delete("k0".into(), Condition::Always).into());
+    }
+
     pub(super) fn write_unasked(&mut self, node: usize, command: Command) {
+        self.write_as(CANARY, node, command);
+    }
+
+    fn write_as(&mut self, reply: Token, node: usize, command: Command) {
         let call = ClientCall::Write(command);
         self.invariants.asked(&call);
         if let Some(command) = self.entry_for(self.clients.automatic(), &call) {
-            self.process(node).requests.push_back(Request::Write {
-                command,
-                timeout: WRITE_TIMEOUT,
-                reply: CANARY,
-            });
+            self.process(node).requests.push_back(Request::Write { command, timeout: WRITE_TIMEOUT, reply });
             self.wake(node);
         }
     }

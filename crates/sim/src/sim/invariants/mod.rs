@@ -88,6 +88,8 @@ struct NodeHistory {
     turn_began_with: LogIndex,
     /// It has started without a state, and so without the configurations up to this entry.
     forgotten_through: LogIndex,
+    /// An installation that may have replaced the state, but not the log. Only a start with that state can finish it.
+    unfinished: Vec<Write>,
     /// How far its log reached earlier.
     pace: Pace,
     /// Configurations that it appended in its turn as leader.

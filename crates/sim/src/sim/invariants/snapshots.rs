@@ -175,6 +175,11 @@ impl Invariants {
             log.marks.extend(rest.marks);
             log.configurations.extend(rest.configurations);
         }
+        let this = &mut self.nodes[node];
+        // A log that has the snapshot's entries by now must be kept.
+        if found.begins_anew.is_some() && !this.durable.marks.starts_with(&log.marks) {
+            this.queued.extend(this.unfinished.iter().cloned());
+        }
         self.lost_nothing(node, &log, found.begins_anew.is_some())?;
         if let Some(at) = (0..place(applied.next()))
             .find(|at| self.agreed.get(*at).map(|agreed| agreed.mark) != log.marks.get(*at).copied())
@@ -191,6 +196,12 @@ impl Invariants {
         let replayed = if found.begins_anew.is_some() { &[] } else { found.entries };
         let mut replayed = replayed.iter().take_while(|entry| entry.index <= applied);
         replayed.try_for_each(|entry| self.replay(node, entry))
+    }
+
+    /// A node starts without its state.
+    pub(in crate::sim) fn postpones_installation(&mut self, node: usize) {
+        let this = &mut self.nodes[node];
+        this.unfinished.extend(this.queued.iter().filter(|write| write.prefix.is_some()).cloned());
     }
 
     /// A log as found is what was durable, or that and some of the writes that were under way.

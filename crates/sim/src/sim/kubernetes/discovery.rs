@@ -151,8 +151,8 @@ impl Cluster {
             answers
                 .insert(pod_name(other), HelloAnswer { removed_asker, ..self.hello(other, own.id, false) });
         }
-        if matches!(proven_removal(own.id, cluster_id, &own.configuration, &answers), Removal::Proven(_)) {
-            self.on_removed(node);
+        if let Removal::Proven(index) = proven_removal(own.id, cluster_id, &own.configuration, &answers) {
+            self.report_halt(node, kuberaft_core::internal::Halt::Removed(index), "it was removed");
         } else if rejoins && !own.configuration.is_voter(own.id) {
             // It asks again in the next round.
             let _ = self.ask_to_join(node, &forgotten_by(cluster_id, &answers));

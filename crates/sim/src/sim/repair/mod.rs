@@ -17,7 +17,7 @@ use super::cluster::{Cluster, DIRECTORY};
 use super::node::Process;
 use crate::kv::Row;
 use crate::kv::internal::{ValueCache, ValuePeers, scrub_rows};
-use crate::replica::internal::{LogCondition, note_log_failure, tend_log};
+use crate::replica::internal::{LogCondition, note_log_failure, request_upkeep, tend_log};
 use crate::storage::internal::{CheckpointStore, segment_checks};
 use crate::storage::wal::inspect;
 
@@ -31,6 +31,8 @@ pub(super) struct ClusterRepairs {
     pub(super) patients: BTreeMap<usize, SimPatient>,
     /// Why each has last exited.
     pub(super) given_up: BTreeMap<usize, RepairGuard>,
+    /// Who has exited for a failed disk since the oracle last looked.
+    pub(super) exits: Vec<usize>,
     /// How often each member has changed its address.
     moves: BTreeMap<usize, u32>,
     /// The values that are never overwritten. No action may destroy the last good copy of one.
@@ -109,6 +111,10 @@ impl Cluster {
         repairs.cache.repairs.tend(local, || Some(view));
         repairs.has_damaged_files = state.lock().unwrap_or_else(PoisonError::into_inner).check_files(scrubs);
         repairs.cache.repairs.count(RepairKind::Log, repairs.log.dropped);
+        if self.machines[node].state.free_bytes().is_some() {
+            // A full disk has no entries that would bring the next checkpoint.
+            request_upkeep(&mut self.process(node).dispatcher);
+        }
         self.tell_rooms();
         self.prepare_segment(node);
         self.wake(node);

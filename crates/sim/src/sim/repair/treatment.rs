@@ -96,6 +96,7 @@ impl Cluster {
                     self.empty_log(node);
                 }
                 self.repairs.count("start without state", 1);
+                self.invariants.postpones_installation(node);
                 self.start_with(node, false);
             }
             RepairPlan::Replace => {

@@ -1,4 +1,4 @@
-//! The phase in which files are damaged, and nobody helps. The members must repair themselves, and must leave their data alone where
+//! The preset in which files are damaged, and nobody helps. The members must repair themselves, and must leave their data alone where
 //! no repair is safe.
 
 #[cfg(test)]
@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_core::internal::RepairKind;
 
+use super::mixed::MixedPhase;
 use super::sick::{SickPhase, demand};
 use super::{RunOutcome, RunPlan, Runner};
 use crate::kv::{Compare, CompareTarget, Keys, Relation, Txn};
@@ -109,8 +110,7 @@ enum Blight {
 }
 
 struct Episode<'a> {
-    cluster: &'a mut Cluster,
-    random: &'a mut Random,
+    phase: MixedPhase<'a>,
     blight: Blight,
     victims: Vec<usize>,
     /// Who is cut off.
@@ -134,7 +134,13 @@ impl Runner {
             };
             let victims = (0..nodes).cycle().skip(random.index(nodes)).take(count).collect();
             let excused_at = vec![cluster.now(); nodes];
-            let mut episode = Episode { cluster, random, blight, victims, laggard: None, excused_at };
+            let mut episode = Episode {
+                phase: MixedPhase::new(cluster, random),
+                blight,
+                victims,
+                laggard: None,
+                excused_at,
+            };
             episode.prepare(patience)?;
             episode.strike();
             if blight == Blight::Majority {
@@ -155,19 +161,19 @@ fn cold(number: usize) -> (String, String) {
 
 impl Episode<'_> {
     fn nodes(&self) -> std::ops::Range<usize> {
-        0..self.cluster.setup().nodes
+        0..self.phase.cluster.setup().nodes
     }
 
     /// Spreads the cold values over the files, and waits for a moment in which no disk works.
     fn prepare(&mut self, patience: Duration) -> CheckResult {
         // As if a day had passed since the last repairs.
-        self.cluster.supervision.records.clear();
-        self.cluster.repairs.given_up.clear();
-        self.cluster.supervise(true);
+        self.phase.cluster.supervision.records.clear();
+        self.phase.cluster.repairs.given_up.clear();
+        self.phase.cluster.supervise(true);
         for (key, value) in (0..COLD_KEYS).map(cold) {
-            if self.cluster.value(0, key.as_bytes()).is_none() {
-                self.cluster.put(0, &key, &value);
-                self.cluster.run_to(self.cluster.now().after(TICK));
+            if self.phase.cluster.value(0, key.as_bytes()).is_none() {
+                self.phase.cluster.put(0, &key, &value);
+                self.phase.cluster.run_to(self.phase.cluster.now().after(TICK));
             }
         }
 
@@ -175,34 +181,34 @@ impl Episode<'_> {
             cluster.is_quiet()
                 && cluster.machines.iter().all(|machine| machine.files.disk().end() <= cluster.now())
         };
-        let has_settled = self.cluster.run_until(self.cluster.now().after(patience), is_idle);
+        let has_settled = self.phase.cluster.run_until(self.phase.cluster.now().after(patience), is_idle);
         demand(has_settled, "liveness", || "nodes do not settle".to_owned())
     }
 
     fn strike(&mut self) {
         let blight = self.blight;
-        self.cluster.tell(|| format!("damage: {blight:?}"));
-        self.excused_at.fill(self.cluster.now());
+        self.phase.cluster.tell(|| format!("damage: {blight:?}"));
+        self.excused_at.fill(self.phase.cluster.now());
         // Never the one with the last good copy.
-        self.cluster.repairs.ports.table().liar = match blight {
-            Blight::ValueFiles => Some(self.random.pick(&self.victims)),
-            Blight::Minority => Some(self.random.index(self.nodes().len())),
+        self.phase.cluster.repairs.ports.table().liar = match blight {
+            Blight::ValueFiles => Some(self.phase.random.pick(&self.victims)),
+            Blight::Minority => Some(self.phase.random.index(self.nodes().len())),
             _ => None,
         };
         for node in self.victims.clone() {
-            self.cluster.machines[node].flipped = true;
-            if blight == Blight::Majority || (blight == Blight::Minority && self.random.chance(600)) {
+            self.phase.cluster.machines[node].flipped = true;
+            if blight == Blight::Majority || (blight == Blight::Minority && self.phase.random.chance(600)) {
                 self.crash(node);
             }
-            for _ in 0..self.random.between(1, 3) {
+            for _ in 0..self.phase.random.between(1, 3) {
                 let what = self.harm(node);
-                self.cluster.tell(|| format!("n{} is damaged: {what}", node + 1));
+                self.phase.cluster.tell(|| format!("n{} is damaged: {what}", node + 1));
             }
         }
     }
 
     fn harm(&mut self, node: usize) -> String {
-        let Self { cluster, random, blight, .. } = self;
+        let Self { phase: MixedPhase { cluster, random, .. }, blight, .. } = self;
         let machine = &cluster.machines[node];
         let harm = random.pick(&[FileHarm::Flip, FileHarm::Flip, FileHarm::Truncate, FileHarm::Delete]);
         match (blight, random.below(8)) {
@@ -231,25 +237,25 @@ impl Episode<'_> {
     }
 
     fn crash(&mut self, node: usize) {
-        self.cluster.crash(node, self.random.pick(&[Crash::Killed, Crash::PowerLost]), "told to");
+        self.phase.cluster.crash(node, self.phase.random.pick(&[Crash::Killed, Crash::PowerLost]), "told to");
     }
 
     /// Runs until all members are sound voters.
     fn heals(&mut self) -> CheckResult {
-        let onset = self.cluster.now();
-        let trouble_ends = onset.after(self.random.up_to_twice(TROUBLE / 2));
+        let onset = self.phase.cluster.now();
+        let trouble_ends = onset.after(self.phase.random.up_to_twice(TROUBLE / 2));
         loop {
-            let is_troubled = self.cluster.now() < trouble_ends;
+            let is_troubled = self.phase.cluster.now() < trouble_ends;
             self.tick(is_troubled)?;
-            if is_troubled || self.random.chance(700) {
+            if is_troubled || self.phase.random.chance(700) {
                 continue;
             }
-            let unsound = self.nodes().find_map(|node| Some((node, self.cluster.audit(node).err()?)));
+            let unsound = self.nodes().find_map(|node| Some((node, self.phase.cluster.audit(node).err()?)));
             let Some((node, why)) = unsound else {
-                self.cluster.machines.iter_mut().for_each(|machine| machine.flipped = false);
+                self.phase.cluster.machines.iter_mut().for_each(|machine| machine.flipped = false);
                 return Ok(());
             };
-            let is_late = self.cluster.now().since(onset) >= REPAIR_DEADLINE;
+            let is_late = self.phase.cluster.now().since(onset) >= REPAIR_DEADLINE;
             demand(!is_late, "damage heals", || {
                 format!("{:?}: n{} is not sound after {REPAIR_DEADLINE:?}: {why}", self.blight, node + 1)
             })?;
@@ -257,16 +263,16 @@ impl Episode<'_> {
     }
 
     fn must_keep_data(&mut self) -> CheckResult {
-        self.cluster.repairs.count("damaged majority", 1);
+        self.phase.cluster.repairs.count("damaged majority", 1);
         let records = |cluster: &Cluster| -> Vec<_> {
             let records = (0..cluster.setup().nodes).map(|node| cluster.record_of(node));
             records.map(|record| (record.successor, RepairKind::ALL.map(|kind| record.total(kind)))).collect()
         };
-        let (before, end) = (records(self.cluster), self.cluster.now().after(BLOCKED_TIME));
-        while self.cluster.now() < end {
+        let (before, end) = (records(self.phase.cluster), self.phase.cluster.now().after(BLOCKED_TIME));
+        while self.phase.cluster.now() < end {
             self.tick(false)?;
         }
-        let after = records(self.cluster);
+        let after = records(self.phase.cluster);
         demand(
             self.victims.iter().all(|node| before[*node] == after[*node]),
             "a voter keeps its data",
@@ -275,33 +281,37 @@ impl Episode<'_> {
     }
 
     fn tick(&mut self, is_troubled: bool) -> CheckResult {
-        let end = self.cluster.now().after(TICK);
+        let end = self.phase.cluster.now().after(TICK);
         self.disturb_network(is_troubled);
         for node in self.nodes() {
-            if self.cluster.is_running(node) {
+            if self.phase.cluster.is_running(node) {
                 self.ask(node);
             }
-            if !self.random.chance(300) {
+            if !self.phase.random.chance(300) {
                 continue;
             }
-            if self.cluster.is_running(node) {
-                self.cluster.tend(node, self.random.chance(300));
+            if self.phase.cluster.is_running(node) {
+                self.phase.cluster.tend(node, self.phase.random.chance(300));
             } else {
-                self.cluster.restart(node);
+                self.phase.cluster.restart(node);
             }
             if is_troubled
                 && self.blight != Blight::Running
                 && self.may_disturb(node)
-                && self.random.chance(80)
+                && self.phase.random.chance(80)
             {
                 // In the middle of what that step has given the disk to do.
-                let (now, done_at) = (self.cluster.now(), self.cluster.with_disk(node, |disk| disk.end()));
-                self.cluster.run_to(Instant(self.random.between(now.0, done_at.max(now).0)));
+                let (now, done_at) =
+                    (self.phase.cluster.now(), self.phase.cluster.with_disk(node, |disk| disk.end()));
+                self.phase.cluster.run_to(Instant(self.phase.random.between(now.0, done_at.max(now).0)));
                 self.crash(node);
             }
         }
-        self.cluster.run_to(end);
-        self.cluster.violation().map_or(Ok(()), |violation| Err(violation.broken.clone()))?;
+        for (node, truth) in self.phase.truth.iter_mut().enumerate() {
+            truth.is_down = !self.phase.cluster.is_running(node);
+            (truth.is_cut_off, truth.has_damage) = (self.laggard == Some(node), self.victims.contains(&node));
+        }
+        self.phase.run_to(end)?;
         self.check_service()
     }
 
@@ -311,30 +321,30 @@ impl Episode<'_> {
     }
 
     fn disturb_network(&mut self, is_troubled: bool) {
-        if is_troubled && self.random.chance(850) {
+        if is_troubled && self.phase.random.chance(850) {
             return;
         }
-        let node = self.random.index(self.nodes().len());
-        let silent = (is_troubled && self.random.chance(700)).then_some(node);
-        self.cluster.repairs.ports.table().silent = silent;
-        let laggard = silent.filter(|_| self.may_disturb(node) && self.random.chance(600));
+        let node = self.phase.random.index(self.nodes().len());
+        let silent = (is_troubled && self.phase.random.chance(700)).then_some(node);
+        self.phase.cluster.repairs.ports.table().silent = silent;
+        let laggard = silent.filter(|_| self.may_disturb(node) && self.phase.random.chance(600));
         if std::mem::replace(&mut self.laggard, laggard) != laggard {
-            self.cluster.tell(|| format!("cut off: {:?}", laggard.map(|node| node + 1)));
-            self.cluster.network.mend();
-            self.cluster.network.split(|node| Some(node) == laggard);
+            self.phase.cluster.tell(|| format!("cut off: {:?}", laggard.map(|node| node + 1)));
+            self.phase.cluster.network.mend();
+            self.phase.cluster.network.split(|node| Some(node) == laggard);
         }
     }
 
     /// Adds canary writes, and reads and compares of cold values, to the clients' load.
     #[allow(clippy::same_functions_in_if_condition, reason = "each call draws anew")]
     fn ask(&mut self, node: usize) {
-        let (key, value) = cold(self.random.index(COLD_KEYS));
-        let now = self.cluster.now();
-        if self.cluster.supervised(node).is_some_and(|health| now.since(health.written_at) > 5 * TICK) {
-            self.cluster.write_canary(node);
-        } else if self.random.chance(100) {
-            self.cluster.get(node, &key);
-        } else if self.random.chance(100) {
+        let (key, value) = cold(self.phase.random.index(COLD_KEYS));
+        let now = self.phase.cluster.now();
+        if self.phase.cluster.supervised(node).is_some_and(|health| now.since(health.written_at) > 5 * TICK) {
+            self.phase.cluster.write_canary(node);
+        } else if self.phase.random.chance(100) {
+            self.phase.cluster.get(node, &key);
+        } else if self.phase.random.chance(100) {
             let compare = Compare {
                 keys: Keys::One(key.into()),
                 relation: Relation::Equal,
@@ -342,7 +352,7 @@ impl Episode<'_> {
             };
             let put =
                 Txn::put("k0".into(), Bytes::from(format!("equal {node} {}", now.0)), Condition::Always);
-            self.cluster.ask(
+            self.phase.cluster.ask(
                 node,
                 ClientCall::Write(Txn { compares: [compare].into_iter().collect(), ..put }.into()),
             );
@@ -351,7 +361,7 @@ impl Episode<'_> {
 
     /// While a majority is up, each of its members that has a state must complete writes and linearizable reads.
     fn check_service(&mut self) -> CheckResult {
-        let cluster = &*self.cluster;
+        let cluster = &*self.phase.cluster;
         let is_up = |node: &usize| cluster.is_running(*node) && self.laggard != Some(*node);
         let has_majority = 2 * self.nodes().filter(is_up).count() > self.nodes().len();
         for node in self.nodes() {

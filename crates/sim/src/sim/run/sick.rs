@@ -1,4 +1,4 @@
-//! The phase in which members stay slow or stalled, and nobody helps. The cluster must get around them by itself, and must not
+//! The preset in which members stay slow or stalled, and nobody helps. The cluster must get around them by itself, and must not
 //! make things worse where no member would do better.
 
 #[cfg(test)]
@@ -6,6 +6,7 @@ mod tests;
 
 use std::time::Duration;
 
+use super::mixed::MixedPhase;
 use super::{RunOutcome, RunPlan, Runner, run_phases};
 use crate::kv::Action;
 use crate::plant::Planted;
@@ -168,7 +169,7 @@ impl Runner {
                 until = until.after(SLOW_DEADLINE);
                 cluster.afflict(follower, Affliction { illness, only_as_leader: false, until });
                 SickPhase { outbreak: Outbreak::Follower(illness), length: SLOW_DEADLINE, ..phase }
-                    .watch(cluster)?;
+                    .watch(&mut MixedPhase::new(cluster, &mut self.random))?;
                 (leader..leader + 1, later)
             }
         };
@@ -180,7 +181,8 @@ impl Runner {
         for node in patients {
             cluster.afflict(node, Affliction { illness, only_as_leader, until });
         }
-        SickPhase { length: until.since(cluster.now()), ..phase }.watch(cluster)?;
+        SickPhase { length: until.since(cluster.now()), ..phase }
+            .watch(&mut MixedPhase::new(cluster, &mut self.random))?;
         demand(!cluster.invariants.lease_exists(LEASE), "a lease ends", || {
             "a lease has not ended".to_owned()
         })?;
@@ -211,14 +213,19 @@ fn must_count_as_well(cluster: &mut Cluster, deadline: Instant) -> CheckResult {
 
 impl SickPhase {
     /// Runs the cluster for the length of the phase, and checks it all the while.
-    fn watch(self, cluster: &mut Cluster) -> CheckResult {
+    fn watch(self, phase: &mut MixedPhase<'_>) -> CheckResult {
+        let cluster = &*phase.cluster;
+        for (node, truth) in phase.truth.iter_mut().enumerate() {
+            truth.illness = cluster.illness(node);
+        }
         let onset = cluster.now();
         let end = onset.after(self.length);
         let elections = cluster.invariants.elections();
         let nodes = cluster.setup().nodes;
         let mut writer = 0;
         let mut write_at = onset;
-        while cluster.now() < end && cluster.violation().is_none() {
+        while phase.cluster.now() < end {
+            let cluster = &mut *phase.cluster;
             (0..nodes).try_for_each(|node| self.check_member(cluster, node, onset))?;
             self.check_leadership(cluster, onset, cluster.invariants.elections() - elections)?;
             if cluster.now() >= write_at {
@@ -226,7 +233,7 @@ impl SickPhase {
                 writer = (writer + 1) % nodes;
                 write_at = write_at.after(self.write_interval);
             }
-            cluster.run_to(cluster.now().after(CHECK_INTERVAL).min(end));
+            phase.run_to(phase.cluster.now().after(CHECK_INTERVAL).min(end))?;
         }
         Ok(())
     }

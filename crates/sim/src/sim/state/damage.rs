@@ -28,7 +28,8 @@ impl SharedStateDisk {
     }
 
     pub(in crate::sim) fn discard(&self) {
-        *self.disk() = StateDisk { is_damaged: true, ..StateDisk::default() };
+        let volume = self.volume(std::mem::take);
+        *self.disk() = StateDisk { is_damaged: true, volume, ..StateDisk::default() };
     }
 
     pub(in crate::sim) fn is_discarded(&self) -> bool {

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::{Ending, Errand, News, Survey};
+use kuberaft_core::internal::{Ending, Errand, Halt, News, Survey};
 
-use crate::kv::internal::{stored_bytes, verify_values};
+use crate::kv::internal::{snapshot_bytes_max, verify_values};
+use crate::raft::Change;
 use crate::replica::turn::Request;
 use crate::sim::clients::{self, Reply, Token};
 use crate::sim::cluster::Cluster;
 use crate::sim::disk::Crash;
-use crate::sim::health::CANARY;
-use crate::sim::snapshots::RESERVE_BYTES;
-use crate::types::{Instant, RequestId};
+use crate::sim::health::{CANARY, DELETER};
+use crate::sim::state::Failing;
+use crate::storage::StorageError;
+use crate::storage::internal::disk_fault;
+use crate::types::{Instant, NodeId, RequestId};
 
 const PROBE_TIMEOUT: Duration = Duration::from_mins(1);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,8 +22,6 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The client in the token of a probe. Its number is the epoch.
 const PROBER: usize = usize::MAX;
-/// What deleting a state frees, with its history and garbage.
-const STATE_BYTES: u64 = 1 << 20;
 
 impl Cluster {
     pub(super) fn run_errand(&mut self, node: usize, errand: Errand) {
@@ -31,24 +32,24 @@ impl Cluster {
                 self.process(node).requests.push_back(Request::Read { timeout: PROBE_TIMEOUT, reply });
                 return self.wake(node);
             }
-            Errand::Transfer(to) => {
-                let (successor, term) =
-                    (Self::index_of(to), self.status(node).map(|status| status.term).unwrap_or_default());
-                self.tell(|| format!("n{} is sick, and hands over to n{}", node + 1, successor + 1));
-                self.supervision.transfers.entry(term).or_insert(successor);
-                if self.supervised(successor).is_some_and(|theirs| theirs.state.is_stateless) {
-                    self.repairs.count("successor without state", 1);
-                }
-                let request =
-                    Request::Transfer { to: Some(to), timeout: TRANSFER_TIMEOUT, reply: RequestId(0) };
-                self.process(node).requests.push_back(request);
-                return self.wake(node);
-            }
+            Errand::Transfer(to) => return self.transfer_for_health(node, to),
             Errand::Announce(kind) => return self.tell(|| format!("n{} {}", node + 1, kind.deed())),
-            Errand::RaiseLevel { .. } => unreachable!("no peer understands a higher level"),
+            Errand::RaiseLevel { level, expected } => {
+                let (change, expected) =
+                    (Change { feature_level: Some(level), ..Change::default() }, Some(expected));
+                let request = Request::ChangeMembers {
+                    change,
+                    expected,
+                    timeout: TRANSFER_TIMEOUT,
+                    reply: RequestId(0),
+                };
+                self.process(node).requests.push_back(request);
+                self.wake(node);
+                News::LevelRaised
+            }
             Errand::Survey => News::Surveyed(Survey {
                 noticed: self.release_condition(node).into_iter().collect(),
-                copy_bytes: Some(stored_bytes(&self.process(node).store())),
+                copy_bytes: Some(snapshot_bytes_max(&self.process(node).store())),
                 ..Survey::default()
             }),
             Errand::Verify => {
@@ -58,17 +59,8 @@ impl Cluster {
                 done_at = done_at.after(Duration::from_millis(self.random.between(1, 500)));
                 News::Verified(verify_values(&view, &|| false))
             }
-            Errand::MeasureRoom => {
-                let machine = &self.machines[node];
-                let free_bytes = i64::try_from(machine.free_bytes)
-                    .unwrap_or(i64::MAX)
-                    .saturating_sub_unsigned(RESERVE_BYTES);
-                News::RoomMeasured {
-                    free_bytes,
-                    state_bytes: if machine.state.is_discarded() { 0 } else { STATE_BYTES },
-                }
-            }
-            Errand::Reread => News::Reread(self.machines[node].state.opens()),
+            Errand::MeasureRoom => News::RoomMeasured(Some(self.machines[node].measure_room())),
+            Errand::Reread(_) => News::Reread(self.machines[node].state.works()),
             Errand::Ask { name, .. } => {
                 let other = (0..self.machines.len())
                     .find(|other| name == self.setup.name_of(*other) && self.reaches(node, *other));
@@ -83,6 +75,9 @@ impl Cluster {
                 has_problem: self.setup.is_on_kubernetes && self.check_place(node, rejoins),
             },
             Errand::ReadLatch => News::LatchRead,
+            Errand::Store { .. } if self.machines[node].state.check(Failing::RecordWrites).is_err() => {
+                News::Stored(false)
+            }
             Errand::Store { notes, record } => {
                 self.supervision.notes.extend(notes.map(|notes| (node, *notes)));
                 self.supervision.records.extend(record.map(|record| (node, record)));
@@ -90,6 +85,39 @@ impl Cluster {
             }
         };
         self.tell_supervisor(node, done_at, news);
+    }
+
+    fn transfer_for_health(&mut self, node: usize, to: NodeId) {
+        let (successor, term) =
+            (Self::index_of(to), self.status(node).map(|status| status.term).unwrap_or_default());
+        self.tell(|| format!("n{} is sick, and hands over to n{}", node + 1, successor + 1));
+        self.supervision.transfers.entry(term).or_insert(successor);
+        if self.supervised(successor).is_some_and(|theirs| theirs.state.is_stateless) {
+            self.repairs.count("successor without state", 1);
+        }
+        let request = Request::Transfer { to: Some(to), timeout: TRANSFER_TIMEOUT, reply: RequestId(0) };
+        self.process(node).requests.push_back(request);
+        self.wake(node);
+    }
+
+    /// A replica cannot go on. If it has a supervisor, that decides what follows.
+    pub(in crate::sim) fn report_halt(&mut self, node: usize, halt: Halt, why: &str) {
+        if self.is_running(node) && self.supervised(node).is_some() {
+            self.tell(|| format!("n{} halts: {why}", node + 1));
+            self.step_supervisor(node, vec![News::Halted(halt)]);
+        } else if matches!(halt, Halt::Removed(_)) {
+            self.on_removed(node);
+        } else {
+            self.halt(node, why);
+        }
+    }
+
+    pub(in crate::sim) fn fail_checkpoints(&mut self, node: usize, error: &StorageError) {
+        let fault = disk_fault(error).filter(|_| self.setup.failures.damages_files);
+        match &mut self.process(node).supervised {
+            Some(supervised) if fault.is_some() => supervised.failed_state = fault,
+            _ => self.halt(node, &error.to_string()),
+        }
     }
 
     pub(super) fn end_replica(&mut self, node: usize, ending: Ending) {
@@ -102,19 +130,26 @@ impl Cluster {
                 self.end_process(node, Crash::Killed, "it deletes its state to make room");
                 self.check_copies(node);
                 self.repairs.count("state deleted", 1);
+                let freed_bytes = self.machines[node].measure_room().state_bytes;
                 self.machines[node].state.discard();
                 // Until it has the new state, its starts meet damage.
                 self.machines[node].flipped = true;
-                self.set_free_bytes(node, self.machines[node].free_bytes.saturating_add(STATE_BYTES));
+                self.set_free_bytes(node, self.machines[node].free_bytes.saturating_add(freed_bytes));
                 self.examine(node);
             }
             Ending::Reopen => {
                 self.repairs.count("state read again", 1);
-                self.end_process(node, Crash::Killed, "its state can be read again");
+                let before = self.supervision.earlier.remove(&node).unwrap_or_default();
+                self.end_process(node, Crash::Killed, "it tries its state anew");
+                self.supervision.earlier.entry(node).or_default().reopenings = before.reopenings + 1;
                 self.start(node);
             }
+            Ending::Removed(_) => self.on_removed(node),
+            // The next start meets the damage too.
+            Ending::Exit | Ending::Examine => self.halt(node, "its replica has halted"),
             Ending::DiskFailed(_) | Ending::Unrepairable(..) => {
                 self.repairs.count("exit", 1);
+                self.repairs.exits.extend(matches!(ending, Ending::DiskFailed(_)).then_some(node));
                 self.halt(node, &format!("{ending:?}"));
             }
         }
@@ -129,11 +164,14 @@ impl Cluster {
             (Some(supervised), Some(Reply::Ended(clients::Ending::Answered(_)))) if token == CANARY => {
                 supervised.written_at = now;
             }
+            (Some(supervised), Some(Reply::Ended(clients::Ending::Answered(_)))) if token == DELETER => {
+                supervised.deleted_at = now;
+            }
             _ => {}
         }
         if is_probe {
             self.tell_supervisor(node, now, News::Probed(reply.is_none().then_some(applied)));
         }
-        token.client == PROBER || token == CANARY
+        token.client == PROBER || token.client == CANARY.client
     }
 }

@@ -3,23 +3,30 @@
 
 mod errands;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kuberaft_core::internal::{
-    Action, Advice, Bulletin, Currency, Measurements, MemberState, News, Notes, PeerLink, ReadinessFacts,
-    RepairRecord, ReplicaFacts, Stage, StorageFacts, Supervisor, SupervisorStart, obstacles,
+    Action, Bulletin, Currency, DiskFault, EarlierStarts, Measurements, MemberState, News, Notes, PeerLink,
+    ReadinessFacts, Recovery, RepairRecord, ReplicaFacts, SnapshotGate, Stage, StorageFacts, Supervisor,
+    SupervisorStart, TEST_LEVEL, obstacles,
 };
 
 use super::agenda::SimEvent;
 use super::cluster::Cluster;
 use super::health::{ClusterHealth, StageClocks};
 use super::network::Fate;
-use crate::raft::internal::{before_log, succession};
+use crate::kv::internal::ApplyHold;
+use crate::raft::Settings;
+use crate::raft::internal::{Advice, before_log, succession};
+use crate::replica::internal::{intake, set_gate};
 use crate::types::{Instant, LogIndex, NodeId, Term};
 
 /// Production's default.
 const LAG_ENTRIES_MAX: u64 = 10_000;
+/// The rollback window of the next version.
+pub(super) const FINALIZE_AFTER: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
 pub(super) struct ClusterSupervision {
@@ -29,6 +36,9 @@ pub(super) struct ClusterSupervision {
     /// What each machine has stored.
     notes: BTreeMap<usize, Notes>,
     pub(super) records: BTreeMap<usize, RepairRecord>,
+    pub(super) earlier: BTreeMap<usize, EarlierStarts>,
+    /// The machines that have the next version of the program.
+    pub(super) upgraded: BTreeSet<usize>,
     /// The successor that the leader of a term chose first.
     pub(super) transfers: BTreeMap<Term, usize>,
 }
@@ -56,13 +66,17 @@ pub(super) struct Supervised {
     bulletins: BTreeMap<NodeId, (Instant, Arc<Bulletin>)>,
     connected_since: BTreeMap<NodeId, Instant>,
     pub(super) stages: StageClocks,
-    pub(super) refused_snapshots: u64,
+    /// Whether each peer had the next version when it last introduced itself.
+    upgraded: BTreeMap<NodeId, bool>,
+    pub(super) failed_state: Option<DiskFault>,
+    pub(super) recovery: Option<Recovery>,
     pub(super) advice: Advice,
     pub(super) state: Arc<MemberState>,
     /// When a probe last completed here.
     pub(super) read_at: Instant,
     /// The same for a canary write.
     pub(super) written_at: Instant,
+    pub(super) deleted_at: Instant,
 }
 
 impl Cluster {
@@ -75,6 +89,7 @@ impl Cluster {
         for node in 0..self.machines.len() {
             if self.is_running(node) {
                 self.process(node).supervised = None;
+                set_gate(&mut self.process(node).snapshots.receiving, SnapshotGate::Open);
                 self.start_supervisor(node);
             }
         }
@@ -85,14 +100,15 @@ impl Cluster {
         let Some(status) = self.status(node).filter(|_| self.supervision.is_on) else { return };
         let start = SupervisorStart {
             before_log: before_log(self.process(node).raft()),
-            raft: &self.setup.raft,
-            finalize_after: None,
+            raft: &self.raft_settings(node),
+            finalize_after: self.supervision.upgraded.contains(&node).then_some(FINALIZE_AFTER),
             repairs: self.setup.failures.damages_files,
             testimony: self.testimony(node, status, self.machines[node].id),
             listed: (!self.setup.is_on_kubernetes)
                 .then(|| (0..self.machines.len()).map(|node| self.setup.name_of(node)).collect()),
             notes: self.supervision.notes.get(&node).cloned().unwrap_or_default(),
             record: self.record_of(node),
+            earlier: self.supervision.earlier.get(&node).cloned().unwrap_or_default(),
         };
         let supervisor =
             Supervisor::new(self.machines[node].clock.local(self.now), self.unix_ms(node), start);
@@ -103,13 +119,26 @@ impl Cluster {
             bulletins: BTreeMap::new(),
             connected_since: BTreeMap::new(),
             stages: StageClocks::default(),
-            refused_snapshots: 0,
+            upgraded: BTreeMap::new(),
+            failed_state: None,
+            recovery: None,
             advice: Advice::default(),
             state: Arc::default(),
             read_at: self.now,
             written_at: self.now,
+            deleted_at: Instant(0),
         });
         self.plan_supervisor_step(node, self.now);
+    }
+
+    /// Returns those of the program on a machine.
+    pub(super) fn raft_settings(&self, node: usize) -> Settings {
+        let usual = self.setup.raft.clone();
+        if self.supervision.upgraded.contains(&node) {
+            Settings { feature_level: TEST_LEVEL, ..usual }
+        } else {
+            usual
+        }
     }
 
     pub(super) fn supervised(&self, node: usize) -> Option<&Supervised> {
@@ -212,33 +241,43 @@ impl Cluster {
         let others = 0..self.machines.len();
         let reached: Vec<_> =
             others.filter(|other| self.reaches(node, *other)).map(|other| self.machines[other].id).collect();
-        // Nothing here raises the level, so the peers say that they understand no higher one.
-        let level = Some(replica.configuration.feature_level);
+        // The model of the state has one level, so the peers understand no higher one, unless that has no features of its own.
+        let usual_level = replica.configuration.feature_level;
+        let copies = self.machines[node].state.volume(|volume| volume.copies as u64);
         let process = &mut **self.machines[node].process.as_mut().expect("it has a status");
         let Some(supervised) = &mut process.supervised else { return };
         supervised.connected_since.retain(|id, _| reached.contains(id));
         for id in reached {
             supervised.connected_since.entry(id).or_insert(now);
+            supervised.upgraded.insert(id, self.supervision.upgraded.contains(&Self::index_of(id)));
         }
         let mut storage = StorageFacts {
             stages: supervised.stages.take_samples(now, planted),
-            refused_snapshots: supervised.refused_snapshots,
+            intake: intake(&process.snapshots.receiving),
+            failed_state: supervised.failed_state.clone(),
             first_entry: before_log(process.dispatcher.core().raft()).index.next(),
             // Simulated links have no limit of bandwidth, so load excuses no delay, and no bytes are counted.
             ..process.repairs.as_ref().map(super::repair::NodeRepairs::take_facts).unwrap_or_default()
         };
+        storage.stand_in = (storage.hold == Some(ApplyHold::NoState)).then_some(copies);
         if let Some(interrupted) = &process.interrupted {
             storage.stages[Stage::Apply as usize].waiting = now.since(interrupted.began);
         }
         storage.repaired.iter().for_each(|(kind, count)| self.repairs.count(kind.as_str(), *count));
         let connected_for = |id| supervised.connected_since.get(&id).map(|since| now.since(*since));
+        let level =
+            |id| supervised.upgraded.get(&id).map(|is_so| if *is_so { TEST_LEVEL } else { usual_level });
         let measured = Measurements {
             unix_ms,
             replica,
             succession: succession(process.dispatcher.core().raft()),
             storage,
             bulletins: &supervised.bulletins,
-            link_to: &|id| PeerLink { connected_for: connected_for(id), level, ..PeerLink::default() },
+            link_to: &|id| PeerLink {
+                connected_for: connected_for(id),
+                level: level(id),
+                ..PeerLink::default()
+            },
         };
         let actions = supervised.supervisor.step(clock.local(now), &measured, news);
         let next = clock.when(supervised.supervisor.next_deadline());
@@ -258,6 +297,11 @@ impl Cluster {
                 self.tell(|| format!("n{} advises {advice:?}", node + 1));
                 self.tell_rooms();
                 self.wake(node);
+            }
+            Action::Ration(ration) => {
+                supervised.recovery = ration.recovery;
+                set_gate(&mut self.process(node).snapshots.receiving, ration.gate);
+                self.tell_space(node);
             }
             Action::Post(bulletin) => {
                 for to in (0..self.machines.len()).filter(|to| *to != node) {

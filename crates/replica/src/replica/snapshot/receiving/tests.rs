@@ -33,7 +33,7 @@ fn node() -> SnapshotReceiver {
     directory.join(ClusterId(7), None).unwrap();
     let state = OpenedData::of(directory).unwrap().state;
     let shelf = Shelf::default();
-    // It counts with the worst case, as it does for small values.
+    // It counts with the worst case.
     let receiving = Receiving { has_misjudged: true, ..Receiving::new(shelf.clone(), RESERVE) };
     SnapshotReceiver {
         receiving,
@@ -242,4 +242,17 @@ fn a_snapshot_that_is_smaller_than_the_state_may_use_the_reserve() {
     refused_for_room(node.offer(&cut, 7));
     set_replaced_bytes(&mut node.receiving, Some(needed(&cut) + 1));
     assert_eq!(node.offer(&cut, 7).unwrap(), Some(0));
+}
+
+#[test]
+fn a_whole_snapshot_waits_at_the_gate_and_is_not_sent_again() {
+    let (mut node, cut) = (node(), cut(5, 500));
+    set_gate(&mut node.receiving, SnapshotGate::StageOnly);
+    node.offer(&cut, 7).unwrap();
+    assert!(matches!(node.send(&cut, 7, 0, u64::MAX), Err(SnapshotRefused::NotNow(_))));
+    let SnapshotIntake { is_whole, chunks, .. } = intake(&node.receiving);
+    assert!(is_whole && node.shelf.is_empty());
+    set_gate(&mut node.receiving, SnapshotGate::Open);
+    assert_eq!(node.offer(&cut, 7).unwrap(), Some(chunks - 1));
+    assert!(node.send(&cut, 7, chunks - 1, u64::MAX).unwrap().is_some());
 }

@@ -314,6 +314,7 @@ impl CheckpointStore for SledStore {
 
     fn stage(&self) -> Result<SledStagingArea, StorageError> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
+        self.check_home(number)?;
         let values = &self.generation.values;
         let generation = Generation::create(&self.data, number, values.layout, values.files.sibling())?;
         Ok(SledStagingArea { generation: Some(generation), flushed_effort: 0 })

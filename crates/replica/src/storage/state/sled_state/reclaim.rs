@@ -6,6 +6,8 @@
 
 use std::sync::atomic::Ordering;
 
+use kuberaft_core::internal::DiskBudget;
+
 use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, layout_of, sled_bytes_max};
 use crate::storage::StorageError;
 use crate::storage::files::{FREED_BYTES, OsFiles};
@@ -94,7 +96,7 @@ impl Reclaim {
     }
 
     fn untouched_bytes(&self) -> u64 {
-        UNTOUCHED_BYTES.min(self.reserve_bytes / 8)
+        UNTOUCHED_BYTES.min(DiskBudget::new(self.reserve_bytes).freeing_floor())
     }
 
     fn surveyed_blocks(&self) -> u64 {

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-use kuberaft_core::internal::RepairKind;
+use kuberaft_core::internal::{DiskBudget, RepairKind};
 
 use super::SledStore;
 use crate::storage::StorageError;
@@ -117,7 +117,8 @@ pub fn scrub_sled<S: CheckpointStore>(
 ) -> Result<(), StorageError> {
     let plan = |store: &mut SledStore| {
         let database = store.database(part);
-        let has_room = free_bytes(&store.data)? >= database.size_bytes()? + 2 * store.reclaim.reserve_bytes;
+        let floor_bytes = DiskBudget::new(store.reclaim.reserve_bytes).background_floor();
+        let has_room = free_bytes(&store.data)? >= database.size_bytes()? + floor_bytes;
         if !has_room {
             tracing::warn!(path = %database.path().display(), "not scrubbed: the disk has no room for a copy");
         }

@@ -4,6 +4,7 @@
 //! the exchange leaves no current generation, which is damage, and the next start has a stand-in again.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::{CURRENT, SledStore};
@@ -34,6 +35,12 @@ impl SledStore {
         Ok(generations.chain(exists(&values)?.then_some(values)).collect())
     }
 
+    /// Returns whether `path` is part of the state in `data`, or of one that is to replace it.
+    pub(in crate::storage) fn owns(data: &Path, path: &Path) -> bool {
+        let name = path.strip_prefix(data).ok().and_then(|below| below.iter().next()?.to_str());
+        name.is_some_and(|name| [DIRECTORY, FETCHED].contains(&name) || name.starts_with("state-"))
+    }
+
     /// Deletes the state in `data`.
     pub(in crate::storage) fn discard(data: &Path) -> Result<(), StorageError> {
         // Moved first, so that a crash leaves nothing that would be kept as damaged, and take the room.
@@ -51,6 +58,27 @@ impl SledStore {
         generation.seal()?;
         let empty = Recorded::new(&Checkpoint::default(), Contents::default());
         Ok(Self { home: Some(data.to_owned()), ..Self::of(meta, &place, generation, &empty)? })
+    }
+
+    /// Returns the number of its generation, if this is a stand-in. That follows the number of the state whose place it holds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stand_in_number(&self) -> Option<u64> {
+        self.home.as_ref().map(|_| self.generation.number)
+    }
+
+    /// Fails if this is a stand-in, and the place that the generation `number` would move to takes no writes. The old state may be
+    /// intact then, and setting it aside would only use up room and a repair.
+    pub(super) fn check_home(&self, number: u64) -> Result<(), StorageError> {
+        let Some(home) = &self.home else { return Ok(()) };
+        let place = generation::path(home, number);
+        let path = place.join("disk-check");
+        let written = fs::create_dir_all(&place)
+            .and_then(|()| fs::File::create(&path))
+            .and_then(|file| file.write_all_at(&[0], 0).and_then(|()| file.sync_all()));
+        // What a crash leaves of it goes as an unfinished generation does.
+        let _ = (fs::remove_file(&path), fs::remove_dir(&place));
+        written.map_err(StorageError::disk("write", &path))
     }
 
     /// Sets the state in `home` aside, and makes `new` current there.

@@ -84,7 +84,9 @@ impl ReleaseRun<'_> {
         let has_way = is_led
             && found.is_empty()
             && ((0..kube.replicas).any(|node| could_steer(&node)) || (kube.job.is_some() && is_whole));
-        if (0..PODS).any(|node| kube.lacks_role(node)) && !has_way {
+        // The pod that follows has the new account.
+        let is_replacing = kube.pods[..kube.replicas].iter().flatten().any(|pod| pod.deleted_at.is_some());
+        if (0..PODS).any(|node| kube.lacks_role(node)) && !has_way && !(is_replacing && found.is_empty()) {
             found.push(Obstacle::LostRole);
         }
         if !is_led && kube.replicas > 0 {

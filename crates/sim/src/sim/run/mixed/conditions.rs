@@ -7,8 +7,8 @@ use kuberaft_core::internal::Stage;
 
 use super::{COLD_KEYS, MixedPhase, cold};
 use crate::kv::{Action, Compare, CompareTarget, Keys, Relation, Txn};
+use crate::raft::internal::ReserveLeft;
 use crate::raft::{Change, NewMember};
-use crate::random::Random;
 use crate::replica::turn::Request;
 use crate::sim::cluster::DIRECTORY;
 use crate::sim::disk::{Crash, FileHarm};
@@ -18,6 +18,7 @@ use crate::sim::invariants::CheckResult;
 use crate::sim::repair::{REPLACE_AFTER, SimPatient};
 use crate::sim::run::sick::demand;
 use crate::sim::snapshots::RESERVE_BYTES;
+use crate::sim::state::Failing;
 use crate::types::{Condition, Instant, LeaseId, NodeId, RequestId};
 
 /// No machine has this ID.
@@ -57,7 +58,17 @@ pub(super) enum Trouble {
     /// It falls behind, and a snapshot fits only in the place of its state.
     Cramped,
     /// Below the reserve.
-    LowDisk,
+    LowDisk(ReserveLeft),
+    /// Deletes, or somebody, have made room again.
+    Roomy,
+    /// It has ample room for the data, for good. But its checkpoints hang while large values are overwritten, and then it restarts.
+    SmallDisk,
+    /// For so many seconds. Errors of reads are met by a restart.
+    Errors(Failing, u64),
+    ErrorsEnd(Failing),
+    /// It restarts with the next version, or with the usual one again.
+    Upgraded,
+    RolledBack,
     /// An earlier copy of its directory runs elsewhere.
     Copied,
     /// By so many seconds.
@@ -91,17 +102,19 @@ impl Blow {
 /// What the oracle knows of a member, whatever that reports.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "any of them can be so at once")]
-pub(super) struct MemberTruth {
-    pub(super) is_down: bool,
-    pub(super) is_cut_off: bool,
-    pub(super) illness: Option<(Illness, Instant)>,
+pub(in crate::sim::run) struct MemberTruth {
+    pub(in crate::sim::run) is_down: bool,
+    pub(in crate::sim::run) is_cut_off: bool,
+    pub(in crate::sim::run) illness: Option<(Illness, Instant)>,
     /// Until it has a new state.
     pub(super) lacks_room: bool,
-    pub(super) is_low: bool,
+    pub(super) low: Option<ReserveLeft>,
+    /// The daily limits count by its time of day.
+    pub(super) has_stepped_clock: bool,
     /// The ID whose log was damaged.
     pub(super) lost_log: Option<NodeId>,
     /// It may need a new state.
-    pub(super) has_damage: bool,
+    pub(in crate::sim::run) has_damage: bool,
     has_failed_disk: bool,
     copy: Option<SimPatient>,
     /// When it last ran where its leader could hear it.
@@ -114,113 +127,8 @@ impl MemberTruth {
     }
 }
 
-type Blows = Vec<(Duration, Blow)>;
-
-/// Draws two or three conditions. Most seeds take them from one family, because related ones meet in more ways.
-pub(super) fn draw(random: &mut Random, nodes: usize, leader: usize) -> Blows {
-    let family = random.below(6);
-    // Each condition takes the next members of this order, so that few fall on the same one.
-    let first = if random.chance(300) { leader } else { random.index(nodes) };
-    let mut order = (0..nodes).cycle().skip(first);
-    let mut blows = Blows::new();
-    let mut conditions = random.between(2, 3);
-    if let Some((of_one, of_rest)) = draw_pair(random, family) {
-        let troubles = std::iter::once(of_one).chain(std::iter::repeat_n(of_rest, nodes - 1));
-        for (trouble, node) in troubles.zip(order.by_ref()) {
-            blows.push((Duration::from_millis(random.below(3_000)), Blow::At(node, trouble)));
-        }
-        conditions -= 2;
-    }
-    for _ in 0..conditions {
-        let at = Duration::from_millis(random.below(6_000));
-        let family = if family == 5 { random.below(5) } else { family };
-        if family == 4 {
-            blows.extend(draw_even(random, at, nodes));
-            continue;
-        }
-        let trouble = draw_trouble(random, family);
-        let count = if random.chance(450) { random.index(nodes - 1) + 1 } else { 1 };
-        let count = if trouble == Trouble::Copied { 1 } else { count };
-        let skipped = usize::from(random.chance(200));
-        for node in order.by_ref().skip(skipped).take(count) {
-            blows.push((at, Blow::At(node, trouble)));
-            if trouble == Trouble::Copied {
-                // The member restarts, or its disk was really moved.
-                let absence =
-                    if random.chance(700) { Trouble::Away(random.between(1, 8)) } else { Trouble::Down };
-                blows.push((Duration::from_millis(random.below(12_000)), Blow::At(node, absence)));
-            }
-        }
-        if trouble == Trouble::ReplayedValue {
-            blows.push((at, Blow::Overwrite));
-        }
-    }
-    blows
-}
-
-/// Sometimes draws a trouble for one member and another for all the rest. Then no member is well, and none can be relied on blindly.
-fn draw_pair(random: &mut Random, family: u64) -> Option<(Trouble, Trouble)> {
-    let (any, other) = (draw_trouble(random, family), draw_trouble(random, family));
-    let (of_one, of_rest) = match family {
-        0 => (Trouble::Ill(Illness::StalledLog), Trouble::HungRead),
-        2 => (random.pick(&[Trouble::Cramped, Trouble::Log]), Trouble::ColdValues { is_known: false }),
-        _ => return None,
-    };
-    let pair = (random.pick(&[of_one, of_one, any]), random.pick(&[of_rest, of_rest, other]));
-    random.chance(400).then_some(pair)
-}
-
-fn draw_trouble(random: &mut Random, family: u64) -> Trouble {
-    let absence = [Trouble::Down, Trouble::CutOff, Trouble::Away(random.between(1, 8))];
-    let cold_values = Trouble::ColdValues { is_known: random.chance(300) };
-    let read_errors = Trouble::ReadErrors { in_new_files: random.chance(300) };
-    let (absence, illness) = (random.pick(&absence), Trouble::Ill(Illness::draw(random)));
-    match family {
-        0 => random.pick(&[
-            absence,
-            illness,
-            illness,
-            Trouble::Ill(Illness::StalledLog),
-            Trouble::HungRead,
-            Trouble::HungRead,
-        ]),
-        1 => random.pick(&[
-            absence,
-            Trouble::ReplayedValue,
-            Trouble::ReplayedValue,
-            Trouble::State,
-            Trouble::Log,
-            read_errors,
-        ]),
-        2 => random.pick(&[
-            cold_values,
-            cold_values,
-            cold_values,
-            Trouble::Cramped,
-            Trouble::Cramped,
-            Trouble::LowDisk,
-            Trouble::Log,
-        ]),
-        _ => random.pick(&[absence, Trouble::Copied, Trouble::Copied, Trouble::Log, Trouble::State, illness]),
-    }
-}
-
-fn draw_even(random: &mut Random, at: Duration, nodes: usize) -> Blows {
-    let node = random.index(nodes);
-    match random.below(7) {
-        0 | 1 => vec![(at, Blow::At(node, Trouble::LongList))],
-        2 => {
-            vec![(at, Blow::Everywhere(Illness::SlowCheckpoints { takes_ms: random.between(3_500, 5_000) }))]
-        }
-        3 => vec![(at, Blow::At(node, Trouble::SteppedClock(random.pick(&[-7_200, -30, 30, 172_800]))))],
-        4 => vec![(at, Blow::Compaction)],
-        5 => vec![(at, Blow::Reservation)],
-        _ => vec![(at, Blow::Grant)],
-    }
-}
-
 impl MixedPhase<'_> {
-    fn plan(&mut self, after: Duration, blow: Blow) {
+    pub(super) fn plan(&mut self, after: Duration, blow: Blow) {
         self.blows.push((self.cluster.now().after(after), blow));
     }
 
@@ -284,14 +192,14 @@ impl MixedPhase<'_> {
     }
 
     /// A member keeps the first of its illnesses.
-    fn afflict(&mut self, node: usize, illness: Illness, until: Instant) {
+    pub(super) fn afflict(&mut self, node: usize, illness: Illness, until: Instant) {
         if self.truth[node].illness.is_none_or(|(_, end)| end <= self.cluster.now()) {
             self.truth[node].illness = Some((illness, until));
             self.cluster.afflict(node, Affliction { illness, only_as_leader: false, until });
         }
     }
 
-    fn take_down(&mut self, node: usize, seconds: Option<u64>) {
+    pub(super) fn take_down(&mut self, node: usize, seconds: Option<u64>) {
         self.cluster.crash(node, self.random.pick(&[Crash::Killed, Crash::PowerLost]), "told to");
         self.cluster.keep_down(node);
         if !std::mem::replace(&mut self.truth[node].is_down, true)
@@ -331,12 +239,21 @@ impl MixedPhase<'_> {
                 self.truth[node].lacks_room = true;
                 self.cluster.set_free_bytes(node, RESERVE_BYTES + 1);
             }
-            Trouble::LowDisk => {
-                self.truth[node].is_low = true;
-                self.cluster.set_free_bytes(node, RESERVE_BYTES / 2);
+            Trouble::LowDisk(left) => self.fill_disk(node, Some(left)),
+            Trouble::Roomy => self.fill_disk(node, None),
+            Trouble::SmallDisk => self.shrink_disk(node),
+            Trouble::Errors(failing, seconds) => self.begin_errors(node, failing, seconds),
+            Trouble::ErrorsEnd(ended) => {
+                self.cluster.machines[node]
+                    .state
+                    .volume(|volume| volume.failing.retain(|failing| *failing != ended));
+            }
+            Trouble::Upgraded | Trouble::RolledBack => {
+                self.change_version(node, trouble == Trouble::Upgraded);
             }
             Trouble::Copied => self.truth[node].copy = Some(self.cluster.start_copy(node)),
             Trouble::SteppedClock(seconds) => {
+                self.truth[node].has_stepped_clock = true;
                 let origin = &mut self.cluster.machines[node].wall_origin;
                 origin.0 = origin.0.saturating_add_signed(seconds * 1_000_000);
             }
@@ -413,7 +330,7 @@ impl MixedPhase<'_> {
             *truth = MemberTruth {
                 is_cut_off: truth.is_cut_off,
                 illness: truth.illness,
-                is_low: truth.is_low,
+                low: truth.low,
                 ..MemberTruth::new(now)
             };
             return Ok(());
@@ -435,14 +352,22 @@ impl MixedPhase<'_> {
         self.cluster.repairs.ports.table().cut_off.clear();
         self.cluster.repairs.ports.table().unreadable.clear();
         for node in self.nodes() {
-            let MemberTruth { lost_log, has_damage, present_at, copy, .. } =
+            let MemberTruth { lost_log, has_damage, has_stepped_clock, present_at, copy, .. } =
                 std::mem::take(&mut self.truth[node]);
             // One that has asked may get the place yet.
             let copy = copy.filter(SimPatient::has_asked);
-            self.truth[node] =
-                MemberTruth { lost_log, has_damage, copy, present_at, ..MemberTruth::default() };
+            self.truth[node] = MemberTruth {
+                has_stepped_clock,
+                lost_log,
+                has_damage,
+                copy,
+                present_at,
+                ..MemberTruth::default()
+            };
             self.cluster.machines[node].state.set_unreadable(0);
-            self.cluster.set_free_bytes(node, u64::MAX);
+            self.cluster.machines[node].state.volume(|volume| volume.failing.clear());
+            self.cluster
+                .set_free_bytes(node, self.cluster.machines[node].state.free_bytes().unwrap_or(u64::MAX));
             self.cluster.restart(node);
         }
     }

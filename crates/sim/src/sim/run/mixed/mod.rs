@@ -2,11 +2,15 @@
 //! the cluster with less service, or fewer good copies, than doing nothing would.
 //!
 //! [`conditions`] strikes, and keeps the truth about each member. [`oracle`] judges by that truth, and excuses no run.
+//! [`sick`](super::sick) and [`damage`](super::damage) are presets: they strike in their own way, and add stricter deadlines.
 
 mod conditions;
+mod disks;
+mod drawing;
 mod oracle;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use std::time::Duration;
 
@@ -34,25 +38,33 @@ const END_DEADLINE: Duration = Duration::from_secs(90);
 /// Keys that no client knows. The first is overwritten, and the others never are.
 const COLD_KEYS: usize = 4;
 
-/// The old rules that only this phase finds.
-const PLANTS: [StatePlant; 6] = [
-    StatePlant::ExitWithoutState,
-    StatePlant::DiscardUnverified,
-    StatePlant::RelyOnUnfit,
-    StatePlant::CopyReplacesAtOnce,
-    StatePlant::ListIsOneRead,
-    StatePlant::IdleSuccessor,
+/// The old rules that only this phase finds, each with the rule of the oracle that it breaks.
+const PLANTS: [(StatePlant, &str); 14] = [
+    (StatePlant::ExitWithoutState, "some member serves"),
+    (StatePlant::DiscardUnverified, "the last copy stays"),
+    (StatePlant::RelyOnUnfit, "some member serves"),
+    (StatePlant::CopyReplacesAtOnce, "a member keeps its place"),
+    (StatePlant::ListIsOneRead, "no remedy without a cause"),
+    (StatePlant::IdleSuccessor, "no remedy without a cause"),
+    (StatePlant::RelyOnOldState, "conditions end"),
+    (StatePlant::ExitOnStateError, "a needed voter stays"),
+    (StatePlant::StatelessHoldsClients, "nobody holds requests"),
+    (StatePlant::DropForLowDisk, "a follower keeps its entries"),
+    (StatePlant::DeletesWaitBehindPuts, "deletes work"),
+    (StatePlant::ReplayKeepsLog, "conditions end"),
+    (StatePlant::UncountedSnapshots, "repairs are limited"),
+    (StatePlant::FinalizeEarly, "the way back stays open"),
 ];
 
 /// As [`run`](super::run), but every seed has the phase. The network is the usual one, and there are at least three nodes.
 #[must_use]
 pub fn run_mixed(plan: &RunPlan, keep: bool) -> (RunOutcome, RepairCounts) {
-    run_with_repairs(plan, keep, |runner| runner.must_do_no_harm(conditions::draw))
+    run_with_repairs(plan, keep, |runner| runner.must_do_no_harm(drawing::draw))
 }
 
 /// Returns whether an ordinary run has the phase. Few have, because it is longer than all the rest.
 pub(super) fn is_due(plan: &RunPlan) -> bool {
-    PLANTS.iter().any(|bug| bug.is_in(plan.planted))
+    PLANTS.iter().any(|(bug, _)| bug.is_in(plan.planted))
         || (plan.nodes >= 3 && plan.mix() == Mix::Usual && Random::new(plan.seed, 92).chance(120))
 }
 
@@ -61,15 +73,22 @@ fn cold(number: usize) -> (String, String) {
     (format!("cold{number}"), format!("cold value {number:~<480}"))
 }
 
-struct MixedPhase<'a> {
-    cluster: &'a mut Cluster,
-    random: &'a mut Random,
+pub(super) struct MixedPhase<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) random: &'a mut Random,
     /// When the conditions end.
     until: Instant,
-    truth: Vec<MemberTruth>,
+    pub(super) truth: Vec<MemberTruth>,
     /// What is still to happen.
     blows: Vec<(Instant, Blow)>,
-    service: ServiceWatch,
+    puts: ServiceWatch,
+    deletes: ServiceWatch,
+    /// These three are by member.
+    tethers: Vec<disks::Tether>,
+    holding_since: Vec<Option<Instant>>,
+    seen_at: Vec<Instant>,
+    /// When the last member got the next version.
+    upgraded_at: Option<Instant>,
     ticks: usize,
 }
 
@@ -89,16 +108,7 @@ impl Runner {
             draw(random, nodes, leader).into_iter().map(|(after, blow)| (onset.after(after), blow)).collect();
         let story = format!("{blows:?}");
         let is_even = blows.iter().all(|(_, blow)| blow.is_even());
-        let truth = (0..nodes).map(|_| MemberTruth::new(onset)).collect();
-        let mut phase = MixedPhase {
-            cluster,
-            random,
-            until: onset.after(LENGTH),
-            truth,
-            blows,
-            service: ServiceWatch::new(onset),
-            ticks: 0,
-        };
+        let mut phase = MixedPhase { blows, ..MixedPhase::new(cluster, random) };
         let has_healed = phase.run(is_even).map_err(|mut broken| {
             broken.what = format!("{}, after {story}", broken.what);
             broken
@@ -128,7 +138,40 @@ impl Runner {
     }
 }
 
-impl MixedPhase<'_> {
+impl<'a> MixedPhase<'a> {
+    /// Begins with members that are all well.
+    pub(super) fn new(cluster: &'a mut Cluster, random: &'a mut Random) -> Self {
+        let (nodes, onset) = (cluster.setup().nodes, cluster.now());
+        cluster.machines.iter().for_each(|machine| machine.state.volume(|volume| volume.copies = 0));
+        Self {
+            cluster,
+            random,
+            until: onset.after(LENGTH),
+            truth: (0..nodes).map(|_| MemberTruth::new(onset)).collect(),
+            blows: Vec::new(),
+            puts: ServiceWatch::new(onset),
+            deletes: ServiceWatch::new(onset),
+            tethers: vec![None; nodes],
+            holding_since: vec![None; nodes],
+            seen_at: vec![onset; nodes],
+            upgraded_at: None,
+            ticks: 0,
+        }
+    }
+
+    /// Lets the cluster run, and then applies the rules that always hold.
+    pub(super) fn run_to(&mut self, end: Instant) -> CheckResult {
+        self.cluster.run_to(end);
+        self.cluster.violation().map_or(Ok(()), |violation| Err(violation.broken.clone()))?;
+        for node in self.nodes() {
+            self.check_refusal(node)?;
+            self.check_disk(node)?;
+        }
+        self.check_exits()?;
+        self.check_window()?;
+        self.check_service()
+    }
+
     fn nodes(&self) -> std::ops::Range<usize> {
         0..self.truth.len()
     }
@@ -168,6 +211,9 @@ impl MixedPhase<'_> {
             let is_its_turn = (self.ticks + node).is_multiple_of(self.nodes().len());
             if is_its_turn && self.cluster.is_ready(node) {
                 self.cluster.write_canary(node);
+                if self.nodes().any(|node| self.is_low(node)) {
+                    self.cluster.delete_canary(node);
+                }
             }
             if (self.ticks + node).is_multiple_of(10) {
                 if self.cluster.is_running(node) {
@@ -177,8 +223,7 @@ impl MixedPhase<'_> {
                 }
             }
         }
-        self.cluster.run_to(now.after(TICK));
-        self.cluster.violation().map_or(Ok(()), |violation| Err(violation.broken.clone()))?;
-        self.check_service()
+        self.write_large_value();
+        self.run_to(now.after(TICK))
     }
 }

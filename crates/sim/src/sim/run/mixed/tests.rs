@@ -2,7 +2,9 @@
 
 use super::conditions::Trouble;
 use super::*;
+use crate::raft::internal::ReserveLeft;
 use crate::sim::health::Illness;
+use crate::sim::state::Failing;
 
 fn plan(seed: u64) -> RunPlan {
     RunPlan { time: Duration::from_secs(1), nodes: RunPlan::nodes_of(seed), ..crate::sim::tests::plan(seed) }
@@ -150,6 +152,52 @@ fn the_only_state_is_brought_up_to_date_by_the_member_whose_log_reaches_back_to_
 }
 
 #[test]
+fn states_are_read_again_although_another_member_has_one_that_is_too_old() {
+    let errors = Trouble::Errors(Failing::StateReads, 12);
+    let counts = bear_in(
+        1..7,
+        &[(0, Blow::At(2, Trouble::Away(16))), (15, Blow::At(0, errors)), (15, Blow::At(1, errors))],
+    );
+    assert!(counts.contains_key("state read again") && !counts.contains_key("states lost"), "{counts:?}");
+}
+
+#[test]
+fn a_needed_voter_outlasts_failed_checkpoints_and_snapshots_across_a_restart() {
+    for later in [Trouble::Away(1), Trouble::State] {
+        let errors = Trouble::Errors(Failing::StateWrites, 15);
+        let counts =
+            bear(&[(0, Blow::At(1, Trouble::Down)), (4, Blow::At(2, errors)), (12, Blow::At(2, later))]);
+        assert_eq!((counts.get("start without state"), counts.get("exit")), (Some(&3), None), "{counts:?}");
+    }
+}
+
+#[test]
+fn deletes_work_with_a_low_follower_that_has_long_missed_writes_and_with_thin_reserves_everywhere() {
+    bear(&[(0, Blow::At(2, Trouble::LowDisk(ReserveLeft::Ample))), (20, Blow::At(1, Trouble::Down))]);
+    let thin = Trouble::LowDisk(ReserveLeft::Thin);
+    bear(&[(0, Blow::At(1, thin)), (0, Blow::At(2, thin)), (2, Blow::At(0, thin))]);
+}
+
+#[test]
+fn the_only_member_with_a_state_leads_despite_its_low_disk() {
+    let low = Trouble::LowDisk(ReserveLeft::Thin);
+    let counts =
+        bear(&[(0, Blow::At(0, Trouble::State)), (0, Blow::At(1, Trouble::State)), (0, Blow::At(2, low))]);
+    assert_eq!(counts.get("snapshot"), Some(&6), "{counts:?}");
+}
+
+#[test]
+fn a_member_whose_log_has_filled_its_disk_returns() {
+    bear(&[(0, Blow::At(2, Trouble::SmallDisk))]);
+}
+
+#[test]
+fn snapshots_that_cannot_be_read_stop_at_the_daily_limit_and_the_last_one_is_used_later() {
+    let counts = bear(&[(0, Blow::At(2, Trouble::Errors(Failing::StateReads, 60)))]);
+    assert_eq!((counts.get("start without state"), counts.get("snapshot")), (Some(&12), None), "{counts:?}");
+}
+
+#[test]
 fn fixed_seeds_do_no_harm() {
     for seed in 0..16 {
         assert_eq!(run_mixed(&plan(seed), false).0.failure, None, "seed {seed}");
@@ -160,16 +208,7 @@ fn fixed_seeds_do_no_harm() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_old_rules_are_caught() {
-    let calm = "no remedy without a cause";
-    let rules = [
-        "some member serves",
-        "the last copy stays",
-        "some member serves",
-        "a member keeps its place",
-        calm,
-        calm,
-    ];
-    for (bug, rule) in PLANTS.into_iter().zip(rules) {
+    for (bug, rule) in PLANTS {
         let plans = (0..2_000).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
         let mut failures = plans.filter_map(|plan| crate::sim::run::run(&plan, false).failure);
         assert!(failures.any(|failure| failure.rule == rule), "{bug:?}");

@@ -1,0 +1,131 @@
+//! What the supervisor advises, and the one order by which members lead. Safety depends on none of it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::node::Node;
+use super::role::Role;
+use super::{Configuration, Raft};
+use crate::types::{Instant, LogIndex, NodeId};
+
+/// Elections that a node leaves to those of a better [`LeaderRank`].
+const ELECTIONS_SKIPPED: u32 = 2;
+
+/// What a member's supervisor tells its core.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Advice {
+    /// Members that lead only if no other can. This node may be one.
+    pub sick: BTreeSet<NodeId>,
+    /// Members whose disks have stalled. They may hold the whole log, but a majority that needs them will not commit for long.
+    pub stalled: BTreeSet<NodeId>,
+    /// Members that are about to stop, and would only have to hand the leadership on. This node may be one.
+    pub leaving: BTreeSet<NodeId>,
+    /// Other members whose disks are low.
+    pub low_peers: BTreeSet<NodeId>,
+    /// Those of them that have room for this member's snapshot.
+    pub snapshot_fits: BTreeSet<NodeId>,
+    /// Members that cannot apply until they get another state. This node may be one.
+    pub stateless: BTreeSet<NodeId>,
+    /// Those of them that ask this leader for its state.
+    pub awaiting_state: BTreeSet<NodeId>,
+    /// This node's apply stands still, so committed entries must wait on the disk and not in memory.
+    pub holds_apply: bool,
+    /// The leader gets no further unless the followers with low disks catch up.
+    pub is_needed: bool,
+    /// The configuration at the beginning of this log, if it was lost with the state and a peer has supplied it.
+    pub covered_configuration: Option<(LogIndex, Arc<Configuration>)>,
+}
+
+/// How much use a member is as the leader, the most first. The rules for disks and those for health both hand over only up this
+/// order, so neither waits for the other or undoes its work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LeaderRank {
+    /// It takes all writes, however slowly.
+    Able,
+    /// It takes deletes, and sends snapshots.
+    LowDisk,
+    /// It only passes entries on.
+    Stateless,
+    /// It appends nothing. Only the member itself knows this.
+    FullDisk,
+}
+
+impl LeaderRank {
+    pub(crate) fn of(is_stateless: bool, is_space_low: bool) -> Self {
+        match () {
+            () if is_stateless => Self::Stateless,
+            () if is_space_low => Self::LowDisk,
+            () => Self::Able,
+        }
+    }
+}
+
+/// Tells the core what its supervisor advises now.
+pub fn set_advice(raft: &mut Raft, now: Instant, advice: Advice) {
+    if let Some((index, configuration)) = &advice.covered_configuration {
+        raft.node.log.adopt_configuration(*index, configuration);
+    }
+    raft.node.advice = advice;
+    if let Role::Leader(leader) = &mut raft.role {
+        raft.node.skipped_elections = 0;
+        leader.shorten_futile_transfer(&raft.node, now);
+    }
+}
+
+/// Tells the core which members have watchers, and so learn of each commit at once.
+pub fn set_watched(raft: &mut Raft, watched: BTreeSet<NodeId>) {
+    raft.node.watched = watched;
+}
+
+/// Returns whether a member's disk is known to have stalled.
+#[must_use]
+pub fn is_stalled(raft: &Raft, id: NodeId) -> bool {
+    raft.node.is_stalled(id)
+}
+
+impl Node {
+    pub(super) fn rank(&self, id: NodeId) -> LeaderRank {
+        if id != self.id {
+            LeaderRank::of(self.advice.stateless.contains(&id), self.advice.low_peers.contains(&id))
+        } else if self.is_reserve_spent() {
+            LeaderRank::FullDisk
+        } else {
+            LeaderRank::of(self.is_stateless(), self.is_space_low())
+        }
+    }
+
+    pub(super) fn note_skipped_election(&mut self) {
+        self.skipped_elections = self.skipped_elections.saturating_add(1);
+    }
+
+    /// Takes a leader's request to stand for election. One that is in trouble itself asks a member in trouble only if nobody better
+    /// can lead.
+    pub(super) fn note_asked_by(&mut self, leader: NodeId) {
+        if self.rank(self.id).min(self.rank(leader)) > LeaderRank::Able {
+            self.skipped_elections = ELECTIONS_SKIPPED;
+        }
+    }
+
+    pub(super) fn is_stalled(&self, id: NodeId) -> bool {
+        self.advice.stalled.contains(&id)
+    }
+
+    pub(super) fn is_leaving(&self, id: NodeId) -> bool {
+        self.advice.leaving.contains(&id)
+    }
+
+    pub(super) fn is_sick(&self, id: NodeId) -> bool {
+        self.advice.sick.contains(&id)
+    }
+
+    /// Whether this node is sick, and still gives the others time to win.
+    pub(super) fn leaves_election_to_others(&self) -> bool {
+        self.is_sick(self.id) && self.skipped_elections < ELECTIONS_SKIPPED && !self.other_voters().is_empty()
+    }
+
+    /// Whether a node with a low disk or without a state stands for election because no other one has won. Without a leader, nobody
+    /// could delete, or get the entries that only this log has.
+    pub(super) fn is_last_resort(&self) -> bool {
+        !self.is_reserve_spent() && self.skipped_elections >= ELECTIONS_SKIPPED
+    }
+}

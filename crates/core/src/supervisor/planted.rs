@@ -1,0 +1,64 @@
+//! The supervisor's planted bugs. Each one overrules a sound decision, to show that the simulator notices. Without the cargo feature
+//! `planted-bugs`, none is ever planted.
+
+use std::sync::Arc;
+
+use super::{Action, Ending, Errand, RepairGuard, Sacrifice, SnapshotGate, Step, SupervisorParts};
+use crate::bulletin::Finalization;
+use crate::plant::Planted;
+use crate::plant::internal::StatePlant;
+
+impl Sacrifice<'_> {
+    /// Returns whether the cluster can spare it, or a planted bug believes so.
+    pub(crate) fn is_allowed(self, planted: Planted) -> bool {
+        let bug = match self {
+            Self::Clients { other: Some(_), .. } => Some(StatePlant::RelyOnUnfit),
+            Self::Leadership { successor_ms: None, .. } => Some(StatePlant::IdleSuccessor),
+            Self::Copy { .. } => Some(StatePlant::DiscardUnverified),
+            Self::Identity { .. } => Some(StatePlant::CopyReplacesAtOnce),
+            Self::Entries { .. } => Some(StatePlant::DropForLowDisk),
+            _ => None,
+        };
+        self.can_be_spared() || bug.is_some_and(|bug| bug.is_in(planted))
+    }
+}
+
+impl SupervisorParts {
+    /// Changes the actions of a finished step as the planted bug would have them.
+    pub(super) fn overrule(&self, step: &mut Step<'_>) {
+        let (planted, replica, storage) = (step.planted, step.replica, step.storage);
+        let is = |bug: StatePlant| bug.is_in(planted);
+        for action in &mut step.actions {
+            match action {
+                Action::Advise(advice) if is(StatePlant::DeletesWaitBehindPuts) => advice.is_needed = false,
+                Action::Ration(ration) if is(StatePlant::UncountedSnapshots) => {
+                    ration.gate = SnapshotGate::Open;
+                }
+                Action::Publish(state) if is(StatePlant::StatelessHoldsClients) && state.is_stateless => {
+                    Arc::make_mut(state).remedies.turns_clients_away = false;
+                }
+                _ => {}
+            }
+        }
+        if is(StatePlant::RelyOnOldState) && !self.peers.with_state().is_empty() && self.repair.is_stateless()
+        {
+            step.actions.retain(|action| !matches!(action, Action::Errand(Errand::Reread(_))));
+        }
+        if is(StatePlant::ExitOnStateError)
+            && let Some(fault) = storage.failed_state.as_ref().or(storage.intake.failure.as_ref())
+        {
+            step.actions.push(Action::End(Ending::DiskFailed(fault.clone())));
+        }
+        if is(StatePlant::ExitWithoutState)
+            && let Some(hold) = self.repair.final_hold(step)
+        {
+            step.actions.push(Action::End(Ending::Unrepairable(hold, RepairGuard::TooFewVoters)));
+        }
+        if is(StatePlant::FinalizeEarly)
+            && replica.leads()
+            && matches!(self.state.facts.finalization, Finalization::After(_))
+        {
+            step.start(Errand::RaiseLevel { level: self.level, expected: replica.configuration_index });
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! The volume under a state: its size, and the errors that last across restarts and new states.
+
+use std::io;
+use std::path::Path;
+
+use super::{SharedStateDisk, SimState};
+use crate::sim::files::SimFiles;
+use crate::storage::StorageError;
+
+/// The path in the errors that are made here.
+const STATE: &str = "state";
+
+/// The operations that fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sim) enum Failing {
+    /// Writes of checkpoints and of snapshots.
+    StateWrites,
+    SnapshotWrites,
+    /// Writes of the supervisor's notes and record.
+    RecordWrites,
+    /// Opening a state, even one that was just installed.
+    StateReads,
+}
+
+#[derive(Default)]
+pub(in crate::sim) struct Volume {
+    pub(in crate::sim) failing: Vec<Failing>,
+    /// Its size, and the log that shares it.
+    size: Option<(u64, SimFiles)>,
+    /// The states that snapshots have set aside.
+    pub(in crate::sim) copies: usize,
+}
+
+pub(in crate::sim) fn is_state_error(error: &StorageError) -> bool {
+    matches!(error, StorageError::Disk { path, .. } if path == Path::new(STATE))
+}
+
+impl SharedStateDisk {
+    pub(in crate::sim) fn volume<T>(&self, look: impl FnOnce(&mut Volume) -> T) -> T {
+        look(&mut self.disk().volume)
+    }
+
+    pub(in crate::sim) fn check(&self, operations: Failing) -> Result<(), StorageError> {
+        if self.disk().volume.failing.contains(&operations) {
+            let operation = if operations == Failing::StateReads { "read" } else { "write" };
+            return Err(StorageError::disk(operation, Path::new(STATE))(io::Error::other("I/O error")));
+        }
+        Ok(())
+    }
+
+    /// Returns whether its files can be read, and new ones written.
+    pub(in crate::sim) fn works(&self) -> bool {
+        let unreadable = self.set_unreadable(0);
+        self.set_unreadable(unreadable);
+        unreadable == 0 && self.check(Failing::StateReads).and(self.check(Failing::StateWrites)).is_ok()
+    }
+
+    /// Gives the volume the size at which `free_bytes` are left beside the state and `log`.
+    pub(in crate::sim) fn limit(&self, free_bytes: u64, log: SimFiles) {
+        let bytes = free_bytes + self.stored_bytes() + log.disk().used_bytes();
+        self.disk().volume.size = Some((bytes, log));
+    }
+
+    pub(in crate::sim) fn stored_bytes(&self) -> u64 {
+        let disk = self.disk();
+        disk.current.value_bytes
+            + disk.records.iter().map(|stored| stored.record().stored_bytes() as u64).sum::<u64>()
+    }
+
+    /// Returns what is left of its size, if it has one.
+    pub(in crate::sim) fn free_bytes(&self) -> Option<u64> {
+        let (bytes, log) = self.disk().volume.size.clone()?;
+        Some(bytes.saturating_sub(log.disk().used_bytes() + self.stored_bytes()))
+    }
+}
+
+impl SimState {
+    /// Returns the machine's own disk, which a stand-in shares.
+    pub(super) fn place(&self) -> SharedStateDisk {
+        self.home.clone().unwrap_or_else(|| SharedStateDisk(self.disk.clone()))
+    }
+}
