@@ -118,6 +118,7 @@ pub(crate) struct HealthMonitor {
     others_served_at: Instant,
     turns_clients_away: bool,
     was_stateless: bool,
+    is_newcomer: bool,
     last_stall: Option<Ailment>,
     slowness: SlowScore,
     policy: HandOverPolicy,
@@ -146,6 +147,7 @@ impl HealthMonitor {
             others_served_at: now,
             turns_clients_away: false,
             was_stateless: false,
+            is_newcomer: false,
             last_stall: None,
             slowness: SlowScore::default(),
             policy: HandOverPolicy::default(),
@@ -284,7 +286,10 @@ impl HealthMonitor {
     /// Returns whether requests would only wait for a snapshot, or for a long way through the log. That is no sickness, but a member
     /// that holds them is worse than one that is down.
     fn has_yet_to_serve(&mut self, input: &MonitorInput<'_>) -> bool {
-        let is_far_behind = self.behind_since.is_some_and(|since| input.now.since(since) >= START_PATIENCE);
+        // Installers send their first requests to a node that is still joining, and rely on the wait.
+        self.is_newcomer |= !input.configuration.is_voter(self.id);
+        let is_far_behind = !self.is_newcomer
+            && self.behind_since.is_some_and(|since| input.now.since(since) >= START_PATIENCE);
         self.was_stateless |= input.is_stateless;
         input.is_stateless || (input.staleness.is_none() && (self.was_stateless || is_far_behind))
     }

@@ -210,7 +210,9 @@ impl<G: StagingArea> Receiving<G> {
         };
         let needed = u128::from(bytes_max) * u128::from(whole) / u128::from(whole_max.max(1));
         let needed_bytes = *self.intake.needed_bytes.insert(u64::try_from(needed).unwrap_or(u64::MAX));
-        let checked = NoRoom::check(needed_bytes, self.floor_bytes, free_bytes);
+        // The floor of a larger snapshot rises with the free space, so its operator must make room for the whole reserve.
+        let reserve_bytes = if whole < self.replaced_bytes { self.floor_bytes } else { self.reserve_bytes };
+        let checked = NoRoom::check(needed_bytes, reserve_bytes, free_bytes);
         checked.map_err(|no_room| self.refused(SnapshotRefused::NoRoom(no_room.to_string())))
     }
 

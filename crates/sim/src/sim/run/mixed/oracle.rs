@@ -187,7 +187,9 @@ impl MixedPhase<'_> {
             .supervised(node)
             .filter(|own| !own.state.remedies.turns_clients_away && self.is_there(node));
         let patience = holds.and_then(|own| {
+            // One that joins may hold requests until it has caught up.
             let is_left_behind = !serves(own)
+                && (cluster.machines[node].id.0 <= IDS || own.state.confirmed.is_some())
                 && cluster.status(node)?.configuration.is_some()
                 && self
                     .nodes()
