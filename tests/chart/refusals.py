@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests that a change which would strand a release is refused before Helm changes anything, and that the advised steps are accepted.
+"""Tests that a change which would strand a release is refused before Helm changes anything, and that the advised steps work.
 
 usage: tests/chart/refusals.py
 
@@ -38,7 +38,8 @@ def start_pods(release):
     status = {"containerStatuses": [{"name": "kuberaft", "ready": True, "restartCount": 0, "image": "", "imageID": ""}]}
     for ordinal in range(3):
         name = f"{release.name}-kuberaft-{ordinal}"
-        Path("pod.json").write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": template["spec"]}))
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": template["spec"]}
+        Path("pod.json").write_text(json.dumps(pod))
         output(release.kubectl, "replace", "--force", "--filename=pod.json")
         output(release.kubectl, "patch", "pod", name, "--subresource=status", "--patch", json.dumps({"status": status}))
 
@@ -75,14 +76,16 @@ def check_trust(release):
 def check_old_pods_keep_what_they_need(release):
     name = f"{release.name}-kuberaft"
     needed = [f"serviceaccount/{name}", f"secret/{name}-client-tls", f"clusterrolebinding/default:{name}:token-review"]
-    change = release.set(f"serviceAccount.name={release.name},auth.tokenReview=false,tls.enabled=false,tls.selfSigned.enabled=false")
+    unsecured = "auth.tokenReview=false,tls.enabled=false,tls.selfSigned.enabled=false"
+    change = release.set(f"serviceAccount.name={release.name},{unsecured}")
     for is_kept in (True, False):
         start_pods(release)
         # The second run of the same upgrade must not take away what the first has kept.
         for _ in range(2):
             output(*change)
         found = output(release.kubectl, "get", *needed, "--ignore-not-found", "--output=name").split()
-        bound = output(release.kubectl, "get", "rolebinding", name, f"{name}-rollback", "--output=jsonpath={..subjects[*].name}").split()
+        bound = output(release.kubectl, "get", "rolebinding", name, f"{name}-rollback",
+                       "--output=jsonpath={..subjects[*].name}").split()
         if len(found) != len(needed) * is_kept or (name in bound) != is_kept:
             raise Failed(f"with {'old' if is_kept else 'new'} pods, there are {found}, and {bound} have the role")
 

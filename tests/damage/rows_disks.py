@@ -139,7 +139,7 @@ def failed_snapshot_at_needed_voter(t: Trial) -> None:
 
 @row
 def failed_flushes_across_a_restart(t: Trial) -> None:
-    """sled panics if it is closed while flushes fail. The member still exits with its code, then votes, and keeps its intact state."""
+    """sled panics if it is closed while flushes fail. The member still exits with its code, then votes, and keeps its state."""
     _, absent, victim = t.members
     victim.intercept_disk()
     t.begin()

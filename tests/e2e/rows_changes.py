@@ -106,7 +106,8 @@ def rendered_offline(test):
         cleanup.callback(cluster.purge)
 
         def sync(*values):
-            rendered = cluster.helm("template", RELEASE, CHART, "--skip-tests", *cluster.values(), *(f"--set={each}" for each in values))
+            settings = [f"--set={each}" for each in values]
+            rendered = cluster.helm("template", RELEASE, CHART, "--skip-tests", *cluster.values(), *settings)
             cleanup.callback(cluster.kubectl, "delete", "--ignore-not-found", "--filename=-", input=rendered)
             cluster.kubectl("apply", "--filename=-", input=rendered)
 
