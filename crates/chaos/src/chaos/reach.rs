@@ -39,8 +39,7 @@ pub trait Reach: Send + Sync + 'static {
     /// then.
     fn connect<'a>(&'a self, member: &'a str) -> Connecting<'a>;
 
-    /// Returns what requests authenticate with. Not part of the API.
-    #[doc(hidden)]
+    /// Returns what requests authenticate with.
     fn request_credentials(&self) -> Option<Credentials> {
         None
     }

@@ -177,9 +177,12 @@ impl ReleaseRun<'_> {
         if !self.operator.is_new(kube.template) || now.since(self.operator.scaled_at) < COUNT_SETTLES {
             return Ok(());
         }
-        demand(now.since(self.watch.unheld_at[node]) <= REACTION, PACE, || {
-            format!("{} is below the partition", pod_name(node))
-        })?;
+        // The partition may have been lifted in this very tick.
+        demand(
+            kube.staging.partition == 0 || now.since(self.watch.unheld_at[node]) <= REACTION,
+            PACE,
+            || format!("{} is below the partition", pod_name(node)),
+        )?;
         let Some(TemplateFlaw::CrashesAfter(seconds)) = kube.templates[kube.template].flaw else {
             return Ok(());
         };
