@@ -227,7 +227,10 @@ impl ReleaseRun<'_> {
             Deed::Replaced(_) => {
                 let stays = |id| {
                     let other = Cluster::index_of(id);
-                    other != node && now.since(self.watch.staying_at[other]) <= REACTION
+                    // It may have started in this very tick.
+                    let is_back = cluster.is_running(other)
+                        && cluster.kube().pods[other].as_ref().is_some_and(|pod| pod.deleted_at.is_none());
+                    other != node && (is_back || now.since(self.watch.staying_at[other]) <= REACTION)
                 };
                 // One or two voters cannot be updated without a pause.
                 demand(cluster.kube().replicas <= 2 || configuration.has_quorum(stays), QUORUM, || {
