@@ -92,7 +92,7 @@ pub(super) struct SystemFailures {
 }
 
 impl Setup {
-    /// Returns the cluster's feature level. Nothing here raises it, so a cluster that founds itself stays at 0.
+    /// Returns the feature level with which the cluster begins. One that founds itself stays at 0.
     pub(super) fn feature_level(&self) -> FeatureLevel {
         if let Some(level) = self.level {
             level
