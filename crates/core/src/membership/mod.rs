@@ -20,6 +20,7 @@ mod initial_cluster;
 mod join;
 pub mod latch;
 mod new_member;
+mod place;
 mod reconcile;
 mod refounding;
 mod removal;
@@ -63,6 +64,9 @@ pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::place::{
+        MembershipProblem, MembershipQuery, Misplacement, PlaceDoubts, PlaceInquiry, worth_asking,
+    };
     pub use super::silence::{MemberSilence, SilenceCause};
     pub use super::testimony::{Lineage, LogSummary, Testimony};
     pub use super::verdict::{

@@ -12,7 +12,7 @@ use super::Halted;
 use crate::config::Join;
 use crate::driver::{Handle, ReplicaFailure};
 use crate::membership::Local;
-use crate::membership::internal::{Testimony, on_list};
+use crate::membership::internal::{Testimony, on_list, worth_asking};
 use crate::server::ServerError;
 use crate::server::addresses::PeerAddresses;
 use crate::server::joining::Joining;
@@ -91,8 +91,7 @@ impl PlaceWatch {
         }
     }
 
-    /// The pods that are wanted, where this is one: one that has received nothing yet knows no other member. A node that finds a
-    /// leader asks only if its cluster works without some of its list.
+    /// The pods that are wanted, where this is one: one that has received nothing yet knows no other member.
     async fn whom(&self, rejoins: bool) -> Option<MembershipQuery> {
         let pods = match &self.stateful_set {
             Some(stateful_set) => stateful_set.pods_and_surplus().await,
@@ -100,21 +99,14 @@ impl PlaceWatch {
         };
         let (expected, surplus) = pods.unwrap_or_else(|| (self.addresses.listed().clone(), BTreeMap::new()));
         let status = self.replica.status();
-        let (is_lost, members) = (status.leader.is_none(), status.configuration.members());
-        let is_member = |name: &str| members.values().any(|member| member.name == name);
-        if !is_lost && expected.members().iter().all(|listed| is_member(&listed.name)) {
-            return None;
-        }
-        let everyone = self.addresses.everyone(&expected).and(&surplus);
-        // A voter was a member before it became one.
-        let rejoins = rejoins && self.may_rejoin && !status.configuration.is_voter(status.node_id);
-        Some(MembershipQuery {
+        let query = MembershipQuery {
+            everyone: self.addresses.everyone(&expected).and(&surplus),
             expected,
-            everyone,
-            rejoins,
+            rejoins: rejoins && self.may_rejoin,
             known: Arc::clone(&status.configuration),
-            is_lost,
-        })
+            is_lost: status.leader.is_none(),
+        };
+        worth_asking(status.node_id, query)
     }
 
     pub(super) async fn read_latch(&self) -> Result<(), Halted> {

@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kuberaft_core::internal::surplus_pods;
+use kuberaft_core::internal::{Halt, surplus_pods};
 
 use super::{PODS, pod_name};
+use crate::membership::internal::{MembershipQuery, Misplacement, Testimony, on_list, worth_asking};
 use crate::membership::latch::{self, Latch, Wake};
 use crate::membership::{
     AdminError, AdminOutcome, AdminReason, ClusterView, HelloAnswer, InitialCluster, InitialMember,
-    JoinOrigin, JoinStep, Removal, Standing, forgotten_by, on_join, on_join_without_leader, proven_removal,
-    removed_by, silent_before_replaced,
+    JoinOrigin, JoinStep, Round, Standing, on_join, on_join_without_leader, removed_by,
+    silent_before_replaced,
 };
 use crate::raft::{Change, NewMember};
 use crate::random::Random;
@@ -24,6 +25,10 @@ use crate::sim::state::SharedStateDisk;
 use crate::types::{LogIndex, NodeId, RequestId};
 
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+fn listed_pod(name: String) -> InitialMember {
+    InitialMember { address: format!("{name}:1"), name }
+}
 
 impl Cluster {
     /// Returns whether a request to the API server succeeds now.
@@ -42,12 +47,11 @@ impl Cluster {
         if !self.is_served(node) || node >= self.kube().replicas {
             return Err("the StatefulSet is not known to want this pod".into());
         }
-        let member = |name: String| InitialMember { address: format!("{name}:1"), name };
         let mut names = self.kube().workload().pods();
         if matches!(self.founding.latch, Some(Latch::Filled(_))) {
             names.extend(self.surplus_pods());
         }
-        Ok(InitialCluster::new(names.into_iter().map(member).collect())
+        Ok(InitialCluster::new(names.into_iter().map(listed_pod).collect())
             .expect("different names")
             .founded_by_first())
     }
@@ -129,35 +133,68 @@ impl Cluster {
         self.wake(leader);
     }
 
-    /// A member without a leader asks the pods, and the members that it knows, whether they still count it. Returns whether
-    /// it has had to.
-    pub(in crate::sim) fn check_place(&mut self, node: usize, rejoins: bool) -> bool {
-        let Some(own) = self.replica_facts(node).filter(|own| own.leader.is_none()) else { return false };
-        let Some(cluster_id) = self.machines[node].directory.standing.cluster_id() else { return false };
-        let pods = if self.is_served(node) {
-            [self.kube().workload().pods(), self.surplus_pods()].concat()
+    fn place_query(&mut self, node: usize, rejoins: bool) -> Option<MembershipQuery> {
+        let own = self.replica_facts(node)?;
+        let (wanted, surplus) = if self.is_served(node) {
+            (self.kube().workload().pods(), self.surplus_pods())
         } else {
-            Vec::new()
+            Default::default()
         };
-        let members = own.configuration.members();
-        let is_asked = |other: &usize| {
-            pods.contains(&pod_name(*other)) || members.keys().any(|id| Self::index_of(*id) == *other)
-        };
-        let mut answers = BTreeMap::new();
-        for other in (0..PODS).filter(is_asked).filter(|other| *other != node) {
+        let listed =
+            |names: Vec<String>| InitialCluster::new(names.into_iter().map(listed_pod).collect()).ok();
+        let expected = listed(wanted).or_else(|| listed(vec![pod_name(node)]))?;
+        let members = own.configuration.members().into_keys().map(|id| pod_name(Self::index_of(id)));
+        let others = members.chain(surplus).map(listed_pod).map(|pod| (pod.name, pod.address)).collect();
+        let (everyone, is_lost) = (expected.and(&others), own.leader.is_none());
+        worth_asking(
+            own.id,
+            MembershipQuery { expected, everyone, rejoins, known: own.configuration, is_lost },
+        )
+    }
+
+    fn ask_pods(&mut self, node: usize, asked: &InitialCluster) -> Round {
+        let (own, mut round) = (self.machines[node].id, Round::default());
+        for other in (0..PODS).filter(|other| *other != node && asked.address(&pod_name(*other)).is_some()) {
             let Some(theirs) = self.replica_facts(other) else { continue };
             let removed_asker =
-                removed_by(&theirs.configuration, theirs.configuration_index, theirs.commit, own.id);
-            answers
-                .insert(pod_name(other), HelloAnswer { removed_asker, ..self.hello(other, own.id, false) });
+                removed_by(&theirs.configuration, theirs.configuration_index, theirs.commit, own);
+            round
+                .answers
+                .insert(pod_name(other), HelloAnswer { removed_asker, ..self.hello(other, own, false) });
         }
-        if let Removal::Proven(index) = proven_removal(own.id, cluster_id, &own.configuration, &answers) {
-            self.report_halt(node, kuberaft_core::internal::Halt::Removed(index), "it was removed");
-        } else if rejoins && !own.configuration.is_voter(own.id) {
-            // It asks again in the next round.
-            let _ = self.ask_to_join(node, &forgotten_by(cluster_id, &answers));
+        round
+    }
+
+    /// Runs one round of a member's inquiry into its place. Returns whether anything is in doubt, or `None` if it did not ask.
+    pub(in crate::sim) fn check_place(
+        &mut self,
+        node: usize,
+        known: &BTreeMap<String, Testimony>,
+        rejoins: bool,
+    ) -> Option<bool> {
+        let query = self.place_query(node, rejoins)?;
+        let own = self.testimony(node, self.status(node)?, self.machines[node].id);
+        let asked = self.supervised(node)?.place.whom(&query);
+        let found = self.ask_pods(node, &asked);
+        let listed = on_list(&own, &query.expected, &found.answers, known);
+        let inquiry = &mut self.process(node).supervised.as_mut()?.place;
+        match inquiry.judge((own.cluster_id, own.node_id), &query, &found, listed) {
+            Ok(doubts) => {
+                // If that fails, it asks again in the next round.
+                let _ = self.ask_to_join(node, &doubts.rejoins_through);
+                return Some(query.is_lost || doubts.problem.astray.is_some());
+            }
+            Err(Misplacement::Removed(index)) => {
+                self.report_halt(node, Halt::Removed(index), "it was removed");
+            }
+            Err(Misplacement::OtherCluster(other)) => {
+                self.report(
+                    "the latch names the cluster",
+                    format!("{} finds cluster {other}", pod_name(node)),
+                );
+            }
         }
-        true
+        Some(true)
     }
 
     /// Gives a pod a directory without data, which makes it another node.

@@ -71,8 +71,9 @@ impl Cluster {
                 News::Answered { name, testimony: answer.map(Box::new) }
             }
             // There is one cluster. Outside Kubernetes, nobody is removed behind a supervisor's back.
-            Errand::CheckPlace { rejoins, .. } => News::PlaceChecked {
-                has_problem: self.setup.is_on_kubernetes && self.check_place(node, rejoins),
+            Errand::CheckPlace { known, rejoins } => News::PlaceChecked {
+                has_problem: self.setup.is_on_kubernetes
+                    && self.check_place(node, &known, rejoins) == Some(true),
             },
             Errand::ReadLatch => News::LatchRead,
             Errand::Store { .. } if self.machines[node].state.check(Failing::RecordWrites).is_err() => {

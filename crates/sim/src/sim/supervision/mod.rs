@@ -18,6 +18,7 @@ use super::cluster::Cluster;
 use super::health::{ClusterHealth, StageClocks};
 use super::network::Fate;
 use crate::kv::internal::ApplyHold;
+use crate::membership::internal::PlaceInquiry;
 use crate::raft::Settings;
 use crate::raft::internal::{Advice, before_log, succession};
 use crate::replica::internal::{intake, set_gate};
@@ -66,6 +67,7 @@ pub(super) struct Supervised {
     bulletins: BTreeMap<NodeId, (Instant, Arc<Bulletin>)>,
     connected_since: BTreeMap<NodeId, Instant>,
     pub(super) stages: StageClocks,
+    pub(super) place: PlaceInquiry,
     /// Whether each peer had the next version when it last introduced itself.
     upgraded: BTreeMap<NodeId, bool>,
     pub(super) failed_state: Option<DiskFault>,
@@ -119,6 +121,7 @@ impl Cluster {
             bulletins: BTreeMap::new(),
             connected_since: BTreeMap::new(),
             stages: StageClocks::default(),
+            place: PlaceInquiry::default(),
             upgraded: BTreeMap::new(),
             failed_state: None,
             recovery: None,
