@@ -17,7 +17,10 @@ pub use super::limits::{
 };
 pub use super::quota::MEMORY_QUOTA_LEVEL;
 pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
-pub use super::row::{compressed_stub, stored_len, stored_value, with_stored_value};
+pub use super::row::{
+    compressed_stub, expanded_len, is_compressed, stored_len, stored_value, with_stored_value,
+};
+pub use super::sizes::{ExpandedBytes, StoredBytes};
 pub use super::submission::{SubmitError, SubmitResult};
 pub use super::times::{
     TimeError, TimeMark, mark_time, revision_at, snapshot_bytes_max, stored_bytes, time_of_revision,

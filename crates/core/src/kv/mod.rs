@@ -29,6 +29,7 @@ mod record;
 mod retry;
 mod row;
 mod rules;
+mod sizes;
 mod store;
 mod submission;
 #[cfg(test)]

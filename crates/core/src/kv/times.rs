@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::codec::TIME_MARK_BYTES;
 use super::tree::Tree;
 use super::{StateRecord, Store, View};
+use crate::kv::internal::StoredBytes;
 use crate::types::Revision;
 use crate::wall_time::{ClockPeriod, ClockReading, TimeLocation, WallTime, locate};
 
@@ -98,19 +99,21 @@ pub fn mark_time(store: &mut Store, clock: ClockReading, changes: &mut Vec<State
 
 /// Returns what all records take as they are stored: [`View::size_bytes`] less what compression saves, the marks and the users of leases.
 #[must_use]
-pub fn stored_bytes(view: &View) -> u64 {
+pub fn stored_bytes(view: &View) -> StoredBytes {
     let marks = view.times.full.sum() * CHUNK_MARKS + view.times.last.len();
-    view.size_bytes() - view.saved_bytes()
-        + view.memory_quota().map_or(0, |_| super::codec::QUOTA_BYTES as u64)
-        + view.leases.owner_bytes()
-        + (marks * TIME_MARK_BYTES) as u64
+    StoredBytes(
+        view.size_bytes() - view.saved_bytes()
+            + view.memory_quota().map_or(0, |_| super::codec::QUOTA_BYTES as u64)
+            + view.leases.owner_bytes()
+            + (marks * TIME_MARK_BYTES) as u64,
+    )
 }
 
 /// Returns an upper bound for the bytes of a snapshot's chunks.
 #[must_use]
 pub fn snapshot_bytes_max(view: &View) -> u64 {
     // A record adds the length of its frame, and a repair may have replaced a frame with a somewhat longer one.
-    let stored = stored_bytes(view);
+    let StoredBytes(stored) = stored_bytes(view);
     stored + (stored / 8).min(view.saved_bytes())
 }
 
@@ -217,7 +220,7 @@ mod tests {
         store.execute_command(LogIndex(1), LogTime(0), compact, &mut records).unwrap();
         let snapshot: Vec<_> = store.state_records().collect();
         let bytes = snapshot.iter().map(StateRecord::size_bytes).sum::<usize>() as u64;
-        assert!((bytes..bytes + 2_000).contains(&stored_bytes(&store)));
+        assert!((bytes..bytes + 2_000).contains(&stored_bytes(&store).0));
         for records in [records, snapshot.clone()] {
             let mut encoded = Vec::new();
             let mut loaded = Store::at(store.revision());

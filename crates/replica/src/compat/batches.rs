@@ -1,7 +1,7 @@
 //! What apply and the checkpointer pass on.
 
 use super::{StateStore, internal, released};
-use crate::kv::internal::released_answer;
+use crate::kv::internal::{StoredBytes, released_answer};
 use crate::kv::{self, Action, Record, View};
 use crate::raft::ApplyInput;
 use crate::replica::internal::{BatchApply, BatchChanges, BatchOutput, CheckpointWork};
@@ -110,7 +110,7 @@ impl Apply {
     #[must_use]
     pub fn changes(&self, records: Vec<Record>, installed: bool) -> Changes {
         let BatchChanges { checkpoint, live_bytes, view, .. } = self.batch_changes(Vec::new(), installed);
-        Changes { records, checkpoint, installed, live_bytes, view }
+        Changes { records, checkpoint, installed, live_bytes: live_bytes.0, view }
     }
 }
 
@@ -126,9 +126,14 @@ impl Checkpointer {
         changes: impl Iterator<Item = Changes>,
         state: &mut impl StateStore,
     ) -> Result<Option<LogPosition>, StorageError> {
-        let changes = changes.map(|Changes { records, checkpoint, installed, live_bytes, view }| {
-            BatchChanges { records: internal(records), checkpoint, installed, live_bytes, view }
-        });
+        let changes =
+            changes.map(|Changes { records, checkpoint, installed, live_bytes, view }| BatchChanges {
+                records: internal(records),
+                checkpoint,
+                installed,
+                live_bytes: StoredBytes(live_bytes),
+                view,
+            });
         self.work_on(now, changes, state)
     }
 }

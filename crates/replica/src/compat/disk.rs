@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::{LiveRecords, Staging, StateStore, internal};
 use crate::kv::Record;
-use crate::kv::internal::{StateRecord, released_record};
+use crate::kv::internal::{StateRecord, StoredBytes, released_record};
 use crate::raft::{self, AppendEntries};
 use crate::replica::recovery::{RecoveredReplica, RecoveryError, StoredReplica, recover};
 use crate::storage::files::OsFiles;
@@ -60,7 +60,7 @@ impl StateStore for SledState {
     }
 
     fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
-        self.0.needs_rewrite(live_bytes)
+        self.0.needs_rewrite(StoredBytes(live_bytes))
     }
 
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveRecords) -> Result<(), StorageError> {

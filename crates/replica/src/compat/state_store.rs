@@ -2,7 +2,7 @@
 
 use super::released;
 use crate::kv::Record;
-use crate::kv::internal::{StateRecord, released_record};
+use crate::kv::internal::{StateRecord, StoredBytes, released_record};
 use crate::storage::state::LiveState;
 use crate::storage::{Checkpoint, CheckpointStore, StagingArea, StorageError};
 use crate::types::LogPosition;
@@ -149,7 +149,7 @@ impl<T: StateStore> CheckpointStore for T {
         StateStore::install(self, staging, checkpoint)
     }
 
-    fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
+    fn needs_rewrite(&self, StoredBytes(live_bytes): StoredBytes) -> Result<bool, StorageError> {
         StateStore::needs_rewrite(self, live_bytes)
     }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::kv::View;
-use crate::kv::internal::StateRecord;
+use crate::kv::internal::{ExpandedBytes, StateRecord, StoredBytes};
 use crate::storage::internal::pause_after;
 use crate::storage::state::internal::DiskPressure;
 use crate::storage::{Checkpoint, CheckpointStore, StorageError};
@@ -20,15 +20,15 @@ use crate::types::{Instant, LeaseId, LogPosition};
 /// Most changes of one checkpoint. Further ones stay in the queue.
 const RECORDS_MAX: usize = 65_536;
 /// The same in bytes.
-const RECORDS_BYTES_MAX: usize = 16 << 20;
+const RECORDS_BYTES_MAX: ExpandedBytes = ExpandedBytes(16 << 20);
 /// The same while the disk has no room for them.
-const WAITING_BYTES_MAX: usize = 4 * RECORDS_BYTES_MAX;
+const WAITING_BYTES_MAX: ExpandedBytes = ExpandedBytes(4 * RECORDS_BYTES_MAX.0);
 /// Between two checkpoints a rewrite writes at least one piece, and one more for each so many bytes of the first one:
 /// four times as fast as the state grows, so that it ends while writes come without a pause, and history stays in
 /// proportion to what is alive.
-const BYTES_PER_PIECE: usize = 32 << 10;
+const BYTES_PER_PIECE: u64 = 32 << 10;
 /// What a usual piece writes.
-const PIECE_BYTES: u64 = 4 * BYTES_PER_PIECE as u64;
+const PIECE_BYTES: u64 = 4 * BYTES_PER_PIECE;
 /// Between two pieces, at most, unless the disk is slow. A rewrite is not urgent, and every write waits for the disk that it uses: a node that
 /// wrote its pieces without a pause made the p99 of writes ten times as long.
 const PIECE_EVERY: Duration = Duration::from_millis(50);
@@ -46,7 +46,7 @@ pub struct BatchChanges {
     /// The state was replaced by a snapshot, which is stored already: what changed before is of no use.
     pub installed: bool,
     /// What the state's records take now, encoded.
-    pub live_bytes: u64,
+    pub live_bytes: StoredBytes,
     /// The state after the batch, if the checkpointer wanted it.
     pub view: Option<View>,
 }
@@ -74,11 +74,11 @@ pub struct Checkpointer {
     /// The place in `records` of each lease that has not ended since.
     lease_places: HashMap<LeaseId, usize>,
     /// What `records` take on the disk, and in memory.
-    bytes: usize,
-    held_bytes: usize,
+    bytes: StoredBytes,
+    held_bytes: ExpandedBytes,
     /// What `records` lead to; `None` if nothing came since the newest checkpoint.
     checkpoint: Option<Checkpoint>,
-    live_bytes: u64,
+    live_bytes: StoredBytes,
     view_wanted: Arc<AtomicBool>,
     /// A rewrite begins from this. It shows the state after the last one of `records`, so nothing may come in between.
     view: Option<View>,
@@ -161,20 +161,22 @@ impl Checkpointer {
     /// same, so that apply goes on until the log has stopped growing. But the log may already hold more than fits into memory.
     fn is_full(&self) -> bool {
         // Each piece of a rewrite makes room for its share of changes. Otherwise apply would wait for all pieces at once.
-        let owed_bytes = if self.is_rewriting { self.pieces_owed as usize * BYTES_PER_PIECE } else { 0 };
-        let is_much = self.records.len() >= RECORDS_MAX || self.held_bytes + owed_bytes >= RECORDS_BYTES_MAX;
+        let owed_bytes = if self.is_rewriting { u64::from(self.pieces_owed) * BYTES_PER_PIECE } else { 0 };
+        let is_much = self.records.len() >= RECORDS_MAX
+            || self.held_bytes + ExpandedBytes(owed_bytes) >= RECORDS_BYTES_MAX;
         self.view.is_some() || if self.is_short { self.held_bytes >= WAITING_BYTES_MAX } else { is_much }
     }
 
     fn is_due_early(&self) -> bool {
-        self.view.is_some() || (!self.is_short && (self.is_full() || self.bytes >= Self::DUE_BYTES))
+        self.view.is_some()
+            || (!self.is_short && (self.is_full() || self.bytes >= StoredBytes(Self::DUE_BYTES as u64)))
     }
 
     pub(super) fn take(&mut self, changes: BatchChanges) {
         if changes.installed {
             self.records.clear();
             self.lease_places.clear();
-            (self.bytes, self.held_bytes) = (0, 0);
+            (self.bytes, self.held_bytes) = (StoredBytes(0), ExpandedBytes(0));
             // What the snapshot took the place of is still there.
             self.is_rewriting = true;
         }
@@ -196,7 +198,7 @@ impl Checkpointer {
             _ => {}
         }
         self.bytes += record.stored_bytes();
-        self.held_bytes += record.size_bytes();
+        self.held_bytes += record.expanded_bytes();
         self.records.push(record);
     }
 
@@ -231,8 +233,8 @@ impl Checkpointer {
         self.records.clear();
         self.lease_places.clear();
         state.commit(checkpoint)?;
-        self.held_bytes = 0;
-        let more = std::mem::take(&mut self.bytes) / BYTES_PER_PIECE;
+        self.held_bytes = ExpandedBytes(0);
+        let more = std::mem::take(&mut self.bytes).0 / BYTES_PER_PIECE;
         self.pieces_owed = u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1);
         self.hurries =
             (self.is_rewriting || view.is_some()) && (is_idle || state.pressure() != DiskPressure::None);
@@ -279,7 +281,7 @@ pub trait CheckpointWork {
 
     /// Returns what the state's records took, as of the latest changes.
     #[must_use]
-    fn live_bytes(&self) -> u64;
+    fn live_bytes(&self) -> StoredBytes;
 
     /// Returns whether the newest checkpoint found no room.
     #[must_use]
@@ -321,7 +323,7 @@ impl CheckpointWork for Checkpointer {
         }
     }
 
-    fn live_bytes(&self) -> u64 {
+    fn live_bytes(&self) -> StoredBytes {
         self.live_bytes
     }
 

@@ -104,7 +104,7 @@ impl<'a> SupervisedReplica<'a> {
     #[must_use]
     pub fn copy_bytes(self) -> Option<u64> {
         let store = self.0.store()?;
-        let bytes = stored_bytes(&store);
+        let bytes = stored_bytes(&store).0;
         // Value files take their content once, and sled up to 2.5 times, plus two segments.
         let taken = bytes / 16 * 17 + store.resident_bytes() / 2 * 3 + (8 << 20);
         let held = self.0.room().rewrite_bytes.load(Ordering::Relaxed);

@@ -9,6 +9,7 @@ mod volume;
 use std::io;
 use std::mem;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::internal::RepairKind;
@@ -18,8 +19,8 @@ pub(super) use self::volume::{Failing, is_state_error};
 use super::disk::{Crash, DiskTraits, SimDisk};
 use super::files::SimFiles;
 use super::snapshots::RESERVE_BYTES;
-use crate::kv::internal::ValueCache;
 use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::internal::{StoredBytes, ValueCache};
 use crate::kv::{Row, View};
 use crate::plant::Planted;
 use crate::random::Random;
@@ -145,6 +146,7 @@ struct SimRewrite {
 /// A generation next to the current one; a crash leaves nothing of it.
 pub(super) struct SimStaging {
     place: SharedStateDisk,
+    bytes: Arc<AtomicU64>,
     records: Vec<BlockItem>,
     values: ValueFiles<SimFiles>,
 }
@@ -350,8 +352,7 @@ impl SimState {
     }
 
     fn fits(&self, records: &[StateRecord]) -> bool {
-        let bytes = records.iter().map(|record| record.stored_bytes() as u64);
-        self.place().free_bytes().is_none_or(|free_bytes| bytes.sum::<u64>() <= free_bytes)
+        self.place().fits(records.iter().map(StateRecord::stored_bytes).sum())
     }
 
     fn covers(&self, position: LogPosition) -> bool {
@@ -420,7 +421,13 @@ impl CheckpointStore for SimState {
     }
 
     fn stage(&self) -> Result<SimStaging, StorageError> {
-        Ok(SimStaging { place: self.place(), records: Vec::new(), values: self.values.sibling() })
+        let place = self.place();
+        Ok(SimStaging {
+            bytes: place.begin_staging(),
+            place,
+            records: Vec::new(),
+            values: self.values.sibling(),
+        })
     }
 
     /// Durable at once, with any checkpoint that was under way: nothing may be lost that an acknowledgement depends on.
@@ -454,7 +461,7 @@ impl CheckpointStore for SimState {
         if is_exhausted { DiskPressure::Exhausted } else { DiskPressure::None }
     }
 
-    fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
+    fn needs_rewrite(&self, StoredBytes(live_bytes): StoredBytes) -> Result<bool, StorageError> {
         let garbage = self.garbage(|stored| Garbage::estimate_live(stored, live_bytes, self.surveyed_blocks));
         self.is_due.set(self.is_repair_due || garbage.needs_collection() || garbage.needs_rewrite());
         Ok(self.is_due.get() && !self.is_stand_in())
@@ -506,6 +513,11 @@ impl StagingArea for SimStaging {
     }
 
     fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
+        let bytes = records.iter().map(StateRecord::stored_bytes).sum();
+        if !self.place.fits(bytes) {
+            return Err(full());
+        }
+        self.bytes.fetch_add(bytes.0, Ordering::Relaxed);
         for record in records {
             self.records.push(store(&mut self.values, record)?);
         }
@@ -550,7 +562,7 @@ mod tests {
         disk.begin(Instant(5), Instant(10));
         state.write(&(1..=30).map(row).collect::<Vec<_>>()).unwrap();
         state.commit(checkpoint(30)).unwrap();
-        assert!(state.needs_rewrite(60).unwrap());
+        assert!(state.needs_rewrite(StoredBytes(60)).unwrap());
         state.begin_rewrite(checkpoint(30).applied, Box::new([row(30)].into_iter())).unwrap();
         disk.begin(Instant(15), Instant(20));
         state.write(&(31..=40).map(row).collect::<Vec<_>>()).unwrap();

@@ -73,6 +73,7 @@ use super::{
     Action, Command, LeaseRecord, Op, OpResult, QuotaRecord, RangeResult, Remembered, Row, StateRecord,
     Submission, TxnResult, Work,
 };
+use crate::kv::internal::{ExpandedBytes, StoredBytes};
 use crate::types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
 use crate::wall_time::{ClockReading, TIME_LEVEL, WallTime, time_of, without_time};
 
@@ -400,8 +401,14 @@ impl StateRecord {
 
     /// Returns what it takes on a disk, with a compressed value counted as its frame.
     #[must_use]
-    pub fn stored_bytes(&self) -> usize {
-        self.size_bytes() - self.saved_bytes()
+    pub fn stored_bytes(&self) -> StoredBytes {
+        StoredBytes((self.size_bytes() - self.saved_bytes()) as u64)
+    }
+
+    /// Returns what it takes in memory, with its whole value.
+    #[must_use]
+    pub fn expanded_bytes(&self) -> ExpandedBytes {
+        ExpandedBytes(self.size_bytes() as u64)
     }
 
     fn saved_bytes(&self) -> usize {

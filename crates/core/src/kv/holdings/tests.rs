@@ -73,7 +73,7 @@ impl Shared {
         let snapshot: Vec<_> = self.store.state_records().collect();
         assert_eq!(
             snapshot.iter().map(StateRecord::size_bytes).sum::<usize>() as u64,
-            stored_bytes(&self.store)
+            stored_bytes(&self.store).0
         );
         let usage =
             |view: &View| (view.hash(), leases_of_user(view, &"0".into()), outcomes_of_user(view, "0"));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use triomphe::ThinArc;
 
 use super::{Buffer, HEAD_BYTES, IS_COMPRESSED, KEY_AT, Row, RowHead, u32_at};
+use crate::kv::internal::{ExpandedBytes, StoredBytes};
 use crate::kv::values::compression::{compress, expand};
 use crate::types::{LeaseId, Revision, RowRevision};
 
@@ -107,8 +108,20 @@ impl Row {
 
 /// Returns what a row's value takes in a value file.
 #[must_use]
-pub fn stored_len(row: &Row) -> usize {
-    row.frame_len().unwrap_or_else(|| row.value_len())
+pub fn stored_len(row: &Row) -> StoredBytes {
+    StoredBytes(row.frame_len().unwrap_or_else(|| row.value_len()) as u64)
+}
+
+/// Returns what a row's value takes once it is loaded.
+#[must_use]
+pub fn expanded_len(row: &Row) -> ExpandedBytes {
+    ExpandedBytes(row.value_len() as u64)
+}
+
+/// Returns whether a row's value is stored as a frame.
+#[must_use]
+pub fn is_compressed(row: &Row) -> bool {
+    row.frame_len().is_some_and(|frame_len| frame_len < row.value_len())
 }
 
 /// Returns what a value file holds of a whole row: its frame, or else its value.

@@ -12,7 +12,9 @@ use smallvec::SmallVec;
 use triomphe::ThinArc;
 
 use self::compressed::{LENGTH_BYTES, length_bytes};
-pub use self::compressed::{compressed_stub, stored_len, stored_value, with_stored_value};
+pub use self::compressed::{
+    compressed_stub, expanded_len, is_compressed, stored_len, stored_value, with_stored_value,
+};
 use super::digest::digest_bytes;
 use super::values::{Caching, StoredValue, ValueError, load_rows};
 use crate::types::{LeaseId, Revision, RowRevision};

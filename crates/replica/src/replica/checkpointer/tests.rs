@@ -5,7 +5,7 @@ use std::iter;
 use bytes::Bytes;
 
 use super::*;
-use crate::kv::internal::StateMachine;
+use crate::kv::internal::{StateMachine, stored_bytes};
 use crate::kv::{Condition, Store, Txn};
 use crate::storage::StagingArea;
 use crate::storage::state::LiveState;
@@ -85,7 +85,7 @@ impl CheckpointStore for RecordingStore {
         self.commit(checkpoint)
     }
 
-    fn needs_rewrite(&self, _: u64) -> Result<bool, StorageError> {
+    fn needs_rewrite(&self, _: StoredBytes) -> Result<bool, StorageError> {
         Ok(self.records >= self.records_max)
     }
 
@@ -135,7 +135,7 @@ impl Iterator for Writes {
             records,
             checkpoint,
             installed: false,
-            live_bytes: self.store.size_bytes(),
+            live_bytes: stored_bytes(&self.store),
             view,
         })
     }
@@ -219,7 +219,8 @@ fn a_rewrite_keeps_up_with_writes_that_come_without_a_pause() {
 #[test]
 fn a_write_waits_only_for_its_share_of_a_rewrite() {
     let mut state = RecordingStore { records_max: 1, more_pieces: 1500, ..RecordingStore::default() };
-    let mut writes = Writes { value_bytes: 4 * BYTES_PER_PIECE, ..Writes::default() };
+    let mut writes =
+        Writes { value_bytes: 4 * usize::try_from(BYTES_PER_PIECE).unwrap(), ..Writes::default() };
     let mut checkpointer = writes.checkpointer(Duration::from_hours(1));
     let mut waited = 0;
     while state.pieces.len() < 1500 {
@@ -245,7 +246,8 @@ fn what_changed_before_a_snapshot_took_its_place_is_not_written() {
 #[test]
 fn a_checkpoint_waits_for_room_and_holds_all_that_came_meanwhile() {
     let mut state = RecordingStore { records_max: usize::MAX, is_full: true, ..RecordingStore::default() };
-    let mut writes = Writes { value_bytes: RECORDS_BYTES_MAX, ..Writes::default() };
+    let mut writes =
+        Writes { value_bytes: usize::try_from(RECORDS_BYTES_MAX.0).unwrap(), ..Writes::default() };
     let mut checkpointer = writes.checkpointer(SECOND);
     assert_eq!(checkpointer.work_on(Instant(0), writes.by_ref(), &mut state).unwrap(), None);
     assert_eq!((state.refusals, writes.store.revision().0), (1, 2));
@@ -352,7 +354,7 @@ fn idle_ticks_do_not_pile_up_while_the_log_hangs() {
         records: Vec::new(),
         checkpoint,
         installed: false,
-        live_bytes: 0,
+        live_bytes: StoredBytes(0),
         view: None,
     });
     checkpointer.work_on(Instant(0), iter::once(write).chain(ticks), &mut RecordingStore::default()).unwrap();

@@ -9,7 +9,7 @@ use super::{CHUNK_BYTES, Chunk, Header};
 use crate::kv::View;
 #[cfg(any(test, feature = "fuzzing"))]
 use crate::kv::internal::StateMachine;
-use crate::kv::internal::{StateRecord, StateView, snapshot_bytes_max};
+use crate::kv::internal::{ExpandedBytes, StateRecord, StateView, snapshot_bytes_max};
 use crate::raft::Snapshot;
 use crate::types::{NodeId, Session, Term};
 
@@ -80,7 +80,7 @@ fn pack(
     let mut total = 0;
     let mut content = Vec::with_capacity(bytes_max);
     // Chunks end by the size of their expanded records. That bounds a receiver's memory, and does not depend on how a value is stored.
-    let mut expanded_bytes = 0;
+    let mut expanded_bytes = ExpandedBytes(0);
     let mut close = |records: &[u8], total: Option<u64>| {
         number += 1;
         if number <= first {
@@ -94,15 +94,15 @@ fn pack(
         let Ok(record) = record.inspect_err(|error| tracing::warn!("aborted a snapshot: {error}")) else {
             return;
         };
-        if expanded_bytes > 0 && expanded_bytes + record.size_bytes() > bytes_max {
+        if !content.is_empty() && expanded_bytes + record.expanded_bytes() > ExpandedBytes(bytes_max as u64) {
             if close(&content, None).is_break() {
                 return;
             }
             content.clear();
-            expanded_bytes = 0;
+            expanded_bytes = ExpandedBytes(0);
         }
         record.encode_stored(&mut content);
-        expanded_bytes += record.size_bytes();
+        expanded_bytes += record.expanded_bytes();
         total += 1;
     }
     let _ = close(&content, Some(total));

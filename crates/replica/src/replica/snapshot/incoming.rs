@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{CHUNK_BYTES_MAX, Chunk, Header, ReceivedSnapshot, SnapshotRefused};
-use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, stored_len};
+use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, is_compressed};
 use crate::kv::{IdempotencyKey, LeaseRecord, MigratedState, RecordDigest, Remembered, Row};
 use crate::storage::{StagingArea, StorageError};
 use crate::types::{LeaseId, LogIndex, LogTime, NodeId, Revision, RowRevision};
@@ -158,9 +158,7 @@ impl<G: StagingArea> IncomingSnapshot<G> {
             return Err("an invalid row");
         }
         // The directory only gets the format for it from that level on.
-        if stored_len(row) < row.value_len()
-            && self.header.snapshot.configuration.feature_level < COMPRESSION_LEVEL
-        {
+        if is_compressed(row) && self.header.snapshot.configuration.feature_level < COMPRESSION_LEVEL {
             return Err("a compressed row below the feature level that has them");
         }
         self.last_row = at;

@@ -8,7 +8,7 @@ use super::LiveState;
 use super::value_files::CollectionGoal;
 use super::values::RowStub;
 use crate::kv::Row;
-use crate::kv::internal::{StateRecord, stored_len};
+use crate::kv::internal::{StateRecord, StoredBytes, is_compressed, stored_len};
 use crate::types::RowRevision;
 
 /// Bytes in value files, and bytes of records in sled's blocks.
@@ -118,12 +118,12 @@ impl Survey {
     #[must_use]
     pub fn bytes(&self, large: &[&Row]) -> StateBytes {
         let values: usize = large.iter().map(|row| row.value_len()).sum();
-        let stored: usize = large.iter().map(|row| stored_len(row)).sum();
+        let StoredBytes(stored) = large.iter().map(|row| stored_len(row)).sum();
         let rows = self.rows.iter().map(|row| StateRecord::Row(row.clone()).size_bytes());
         let records: usize = rows.chain(self.others.iter().map(|(_, record)| record.size_bytes())).sum();
-        let compressed = large.iter().filter(|row| stored_len(row) < row.value_len()).count();
+        let compressed = large.iter().filter(|row| is_compressed(row)).count();
         let stubs = large.len() * (RowStub::HEAD_BYTES + size_of::<u64>()) + compressed * size_of::<u32>();
-        StateBytes { values: stored as u64, blocks: (records - values + stubs) as u64 }
+        StateBytes { values: stored, blocks: (records - values + stubs) as u64 }
     }
 
     /// Hands the records out again.

@@ -161,8 +161,11 @@ impl Generation {
     pub(super) fn sizes(&self, record: &StateRecord) -> (usize, usize) {
         match large_row(record).filter(|_| self.values.layout != ValueLayout::Inline) {
             Some(row) => {
-                let in_file =
-                    if self.values.layout >= ValueLayout::Files { stored_len(row) } else { row.value_len() };
+                let in_file = if self.values.layout >= ValueLayout::Files {
+                    usize::try_from(stored_len(row).0).unwrap_or(usize::MAX)
+                } else {
+                    row.value_len()
+                };
                 (RowStub::size_for(record, row.value_len()), in_file)
             }
             None => (record.size_bytes(), 0),

@@ -3,8 +3,8 @@
 use super::Checkpoint;
 use super::internal::DiskPressure;
 use crate::kv::View;
-use crate::kv::internal::ValueCache;
 use crate::kv::internal::{StateRecord, StateView};
+use crate::kv::internal::{StoredBytes, ValueCache};
 use crate::storage::StorageError;
 use crate::types::LogPosition;
 
@@ -73,7 +73,7 @@ pub trait CheckpointStore: Send + 'static {
     ///
     /// # Errors
     /// As [`CheckpointStore::write`].
-    fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError>;
+    fn needs_rewrite(&self, live_bytes: StoredBytes) -> Result<bool, StorageError>;
 
     /// Begins to rewrite the state, which is `live` as of the entry `at`. Ignored if that is not what the newest
     /// checkpoint covers.
@@ -136,7 +136,7 @@ pub trait CheckpointStore: Send + 'static {
     }
 
     /// Returns the disk space, beyond the reserve, that must stay free so that a state of `live_bytes` can be rewritten.
-    fn rewrite_room_bytes(&self, _live_bytes: u64) -> u64 {
+    fn rewrite_room_bytes(&self, _live_bytes: StoredBytes) -> u64 {
         0
     }
 }

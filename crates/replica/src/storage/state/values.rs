@@ -84,7 +84,7 @@ impl RowStub {
             offset: None,
             length,
             crc: row.value_crc(),
-            stored_length: u32::try_from(stored_len(row)).unwrap_or(length),
+            stored_length: u32::try_from(stored_len(row).0).unwrap_or(length),
             digest: Some(row.digest()),
         }
     }

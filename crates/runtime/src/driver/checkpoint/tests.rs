@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crossbeam_channel::unbounded;
 
 use super::*;
-use crate::kv::internal::{StateMachine, StateRecord};
+use crate::kv::internal::{StateMachine, StateRecord, stored_bytes};
 use crate::kv::{Condition, Row, Store, Txn};
 use crate::storage::internal::OpenedData;
 use crate::storage::wal::Options;
@@ -26,7 +26,7 @@ fn change(store: &mut Store) -> BatchChanges {
     store.execute_command(index, LogTime(0), put.into(), &mut records).unwrap();
     let applied = LogPosition { index, term: Term(1) };
     let checkpoint = Checkpoint { applied, revision: store.revision(), ..Checkpoint::default() };
-    BatchChanges { records, checkpoint, installed: false, live_bytes: store.size_bytes(), view: None }
+    BatchChanges { records, checkpoint, installed: false, live_bytes: stored_bytes(store), view: None }
 }
 
 /// The change with a value of so many bytes.

@@ -2,8 +2,11 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use super::{SharedStateDisk, SimState};
+use crate::kv::internal::StoredBytes;
 use crate::sim::files::SimFiles;
 use crate::storage::StorageError;
 
@@ -27,6 +30,8 @@ pub(in crate::sim) struct Volume {
     pub(in crate::sim) failing: Vec<Failing>,
     /// Its size, and the log that shares it.
     size: Option<(u64, SimFiles)>,
+    /// What the snapshots under way take. The space is free once one is dropped, as it is after the next start on a real disk.
+    staged: Vec<Weak<AtomicU64>>,
     /// The states that snapshots have set aside.
     pub(in crate::sim) copies: usize,
 }
@@ -57,20 +62,41 @@ impl SharedStateDisk {
 
     /// Gives the volume the size at which `free_bytes` are left beside the state and `log`.
     pub(in crate::sim) fn limit(&self, free_bytes: u64, log: SimFiles) {
-        let bytes = free_bytes + self.stored_bytes() + log.disk().used_bytes();
+        let bytes = free_bytes + self.stored_bytes() + self.staged_bytes() + log.disk().used_bytes();
         self.disk().volume.size = Some((bytes, log));
     }
 
     pub(in crate::sim) fn stored_bytes(&self) -> u64 {
         let disk = self.disk();
         disk.current.value_bytes
-            + disk.records.iter().map(|stored| stored.record().stored_bytes() as u64).sum::<u64>()
+            + disk.records.iter().map(|stored| stored.record().stored_bytes().0).sum::<u64>()
     }
 
     /// Returns what is left of its size, if it has one.
     pub(in crate::sim) fn free_bytes(&self) -> Option<u64> {
         let (bytes, log) = self.disk().volume.size.clone()?;
-        Some(bytes.saturating_sub(log.disk().used_bytes() + self.stored_bytes()))
+        Some(bytes.saturating_sub(log.disk().used_bytes() + self.stored_bytes() + self.staged_bytes()))
+    }
+
+    /// Returns the count of a new snapshot's bytes.
+    pub(super) fn begin_staging(&self) -> Arc<AtomicU64> {
+        let bytes = Arc::default();
+        self.disk().volume.staged.push(Arc::downgrade(&bytes));
+        bytes
+    }
+
+    fn staged_bytes(&self) -> u64 {
+        self.disk()
+            .volume
+            .staged
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|bytes| bytes.load(Ordering::Relaxed))
+            .sum()
+    }
+
+    pub(super) fn fits(&self, StoredBytes(bytes): StoredBytes) -> bool {
+        self.free_bytes().is_none_or(|free_bytes| bytes <= free_bytes)
     }
 }
 

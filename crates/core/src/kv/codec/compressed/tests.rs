@@ -4,7 +4,7 @@ use super::*;
 use crate::kv::access::Principal;
 use crate::kv::digest::mix;
 use crate::kv::follow::MirroredRevision;
-use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, stored_bytes, stored_len, whole_records};
+use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, is_compressed, stored_bytes, whole_records};
 use crate::kv::{Command, Condition, IdempotencyKey, Row, is_access_change};
 use crate::raft::{Entry, Payload};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision, Term};
@@ -54,13 +54,12 @@ fn the_state_is_that_of_the_plain_entry_and_only_takes_less_space() {
             (plain.hash(), plain.size_bytes(), &plain_changes)
         );
         let rows = store.rows_by_revision();
-        let found: Vec<_> =
-            rows.iter().filter(|row| stored_len(row) < row.value_len()).map(Row::key).collect();
+        let found: Vec<_> = rows.iter().filter(|row| is_compressed(row)).map(Row::key).collect();
         assert_eq!(found, shrunk.iter().map(|key| key.as_bytes()).collect::<Vec<_>>());
 
         let mut bytes = Vec::new();
         whole_records(store.state_records()).for_each(|record| record.unwrap().encode_stored(&mut bytes));
-        assert_eq!(bytes.len() as u64, stored_bytes(&store) + 4 * shrunk.len() as u64);
+        assert_eq!(bytes.len() as u64, stored_bytes(&store).0 + 4 * shrunk.len() as u64);
         assert!(StateRecord::decode_all(bytes.into()).unwrap().into_iter().eq(plain.state_records()));
     }
 }

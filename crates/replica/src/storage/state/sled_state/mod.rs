@@ -21,8 +21,8 @@ use super::{
     Checkpoint, CheckpointStore, Contents, CurrentGeneration, DiskPressure, LiveState, Recorded, StagingArea,
 };
 use crate::kv::View;
-use crate::kv::internal::ValueCache;
 use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, StateView};
+use crate::kv::internal::{StoredBytes, ValueCache};
 use crate::storage::StorageError;
 use crate::storage::data_dir::{raise_value_layout, value_layout};
 use crate::storage::files::OsFiles;
@@ -338,7 +338,7 @@ impl CheckpointStore for SledStore {
         self.switch(generation, checkpoint, false)
     }
 
-    fn needs_rewrite(&self, live_bytes: u64) -> Result<bool, StorageError> {
+    fn needs_rewrite(&self, StoredBytes(live_bytes): StoredBytes) -> Result<bool, StorageError> {
         // A rewrite would make the stand-in the current generation.
         Ok(!self.is_stand_in() && self.is_survey_due(live_bytes)?)
     }
@@ -390,7 +390,7 @@ impl CheckpointStore for SledStore {
         self.disk_pressure()
     }
 
-    fn rewrite_room_bytes(&self, live_bytes: u64) -> u64 {
+    fn rewrite_room_bytes(&self, StoredBytes(live_bytes): StoredBytes) -> u64 {
         self.room_to_hold(live_bytes)
     }
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use super::database::has_blobs;
 use super::*;
-use crate::kv::internal::StateRecord;
+use crate::kv::internal::{StateRecord, StoredBytes};
 use crate::kv::{Remembered, Row, TxnResult};
 use crate::raft::Member;
 use crate::storage::{StorageError, sync_file_range};
@@ -442,20 +442,20 @@ fn a_rewritten_state_is_the_live_one_and_what_was_committed_meanwhile() {
     let mut state = open(directory.path());
     state.rewrite_floor_bytes = 100_000;
     commit(&mut state, 1..=200);
-    assert!(!state.needs_rewrite(LIVE_BYTES).unwrap(), "too little yet");
+    assert!(!state.needs_rewrite(StoredBytes(LIVE_BYTES)).unwrap(), "too little yet");
     commit(&mut state, 201..=1000);
-    assert!(state.needs_rewrite(LIVE_BYTES).unwrap());
+    assert!(state.needs_rewrite(StoredBytes(LIVE_BYTES)).unwrap());
     state.begin_rewrite(checkpoint(999).applied, Box::new(live(999).into_iter())).unwrap();
     assert!(!state.continue_rewrite().unwrap(), "a view of something else is ignored");
 
     state.begin_rewrite(checkpoint(1000).applied, Box::new(live(1000).into_iter())).unwrap();
-    assert!(!state.needs_rewrite(LIVE_BYTES).unwrap(), "it is under way");
+    assert!(!state.needs_rewrite(StoredBytes(LIVE_BYTES)).unwrap(), "it is under way");
     commit(&mut state, 1001..=1500);
     while state.continue_rewrite().unwrap() {
         assert_eq!(state.checkpoint(), &checkpoint(1500));
     }
     let expected = [live(1000), applied(1001..=1500)].concat();
-    assert!(!state.needs_rewrite(LIVE_BYTES).unwrap());
+    assert!(!state.needs_rewrite(StoredBytes(LIVE_BYTES)).unwrap());
     let mut state = check(state, directory.path(), &checkpoint(1500), &expected);
     assert_eq!(generations(directory.path()).unwrap().len(), 1);
     commit(&mut state, 1501..=1510);
@@ -489,7 +489,7 @@ fn a_large_generation_is_removed_bit_by_bit() {
     state.install(staging, checkpoint(400)).unwrap();
     let mut bytes = vec![old.metadata().unwrap().len()];
     while state.continue_rewrite().unwrap() {
-        assert!(!state.needs_rewrite(0).unwrap(), "one thing after the other");
+        assert!(!state.needs_rewrite(StoredBytes(0)).unwrap(), "one thing after the other");
         bytes.push(old.metadata().unwrap().len());
     }
     assert_eq!(bytes, (8..30).rev().map(|parts| parts * (2 << 20)).collect::<Vec<u64>>());

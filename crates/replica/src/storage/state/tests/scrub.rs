@@ -41,7 +41,7 @@ fn both_directories_are_written_again_from_memory() {
         let mut state = state.into_inner().unwrap();
         assert_eq!(state.damage(), (true, 0), "{name}");
         state.repair().unwrap();
-        if state.needs_rewrite(u64::MAX / 1024).unwrap() {
+        if state.needs_rewrite(StoredBytes(u64::MAX / 1024)).unwrap() {
             state.begin_rewrite(checkpoint(100).applied, Box::new(applied(1..=100).into_iter())).unwrap();
         }
         while state.continue_rewrite().unwrap() {}

@@ -89,7 +89,7 @@ fn a_rewrite_drops_dead_values_and_a_crash_at_any_flush_leaves_one_state() {
     state.rewrite_floor_bytes = 100_000;
     write(&mut state, &mixed(1..=100), checkpoint(100));
     let live = mixed(91..=100);
-    assert!(state.needs_rewrite(value_bytes(&live)).unwrap());
+    assert!(state.needs_rewrite(StoredBytes(value_bytes(&live))).unwrap());
     state.begin_rewrite(checkpoint(100).applied, Box::new(live.into_iter())).unwrap();
     write(&mut state, &mixed(101..=160), checkpoint(160));
     let (seen, crashed) = (Rc::new(RefCell::new(Vec::new())), data.clone());
@@ -118,15 +118,15 @@ fn a_directory_of_format_5_stays_so_until_its_cluster_cannot_go_back_and_is_then
     let (mut state, all) = (open(data), mixed(1..=70));
     state.rewrite_floor_bytes = 100_000;
     assert_eq!(restored(&state), mixed(1..=50));
-    assert!(!state.needs_rewrite(value_bytes(&all)).unwrap());
+    assert!(!state.needs_rewrite(StoredBytes(value_bytes(&all))).unwrap());
     write(&mut state, &mixed(51..=60), at_level(60, 3));
     write(&mut state, &mixed(61..=70), at_level(70, 3));
     assert_eq!(fs::metadata(file(data)).unwrap().len(), value_bytes(&mixed(61..=70)));
     assert_eq!(restored(&state), all);
-    assert!(state.needs_rewrite(value_bytes(&all)).unwrap());
+    assert!(state.needs_rewrite(StoredBytes(value_bytes(&all))).unwrap());
     state.begin_rewrite(checkpoint(70).applied, Box::new(all.clone().into_iter())).unwrap();
     while state.continue_rewrite().unwrap() {}
-    assert!(!state.needs_rewrite(value_bytes(&all)).unwrap());
+    assert!(!state.needs_rewrite(StoredBytes(value_bytes(&all))).unwrap());
     drop(check(state, data, &at_level(70, 3), &all));
     assert_eq!((format(), fs::metadata(file(data)).unwrap().len()), (json!(6), value_bytes(&all)));
 }

@@ -8,7 +8,7 @@ use super::ValueFiles;
 use super::group::{ENTRY_BYTES, FileWriter};
 use super::plan::{CollectionGoal, FileUse, plan};
 use crate::kv::Row;
-use crate::kv::internal::{Caching, load_rows, stored_len};
+use crate::kv::internal::{Caching, ExpandedBytes, expanded_len, load_rows, stored_len};
 use crate::storage::StorageError;
 use crate::storage::files::Files;
 use crate::types::RowRevision;
@@ -16,7 +16,7 @@ use crate::types::RowRevision;
 /// What one piece copies: some milliseconds, which is how long it may hold up the log's flush.
 const PIECE_BYTES: u64 = 512 << 10;
 /// What one piece holds in memory. Values are expanded to be verified, and may then be thousands of times as large.
-const PIECE_EXPANDED_BYTES: usize = 4 << 20;
+const PIECE_EXPANDED_BYTES: ExpandedBytes = ExpandedBytes(4 << 20);
 
 /// One new file, or none, in place of some others.
 struct CopyJob {
@@ -44,7 +44,7 @@ pub struct CollectionPiece {
 }
 
 fn copied_bytes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u64 {
-    rows.into_iter().map(|row| (ENTRY_BYTES + stored_len(row)) as u64).sum()
+    rows.into_iter().map(|row| ENTRY_BYTES as u64 + stored_len(row).0).sum()
 }
 
 impl<F: Files> ValueFiles<F> {
@@ -133,13 +133,13 @@ impl<F: Files> Collection<F> {
         let mut piece = CollectionPiece { bytes: 0, has_switched: false };
         let Some(job) = self.jobs.front_mut() else { return Ok(piece) };
         let mut rows = Vec::new();
-        let mut expanded_bytes = 0;
+        let mut expanded_bytes = ExpandedBytes(0);
         while piece.bytes < PIECE_BYTES.min(files.file_bytes)
             && expanded_bytes < PIECE_EXPANDED_BYTES
             && let Some(row) = job.rows.pop_front()
         {
             piece.bytes += copied_bytes([&row]);
-            expanded_bytes += row.value_len();
+            expanded_bytes += expanded_len(&row);
             rows.push(row);
         }
         let mut loaded = rows.clone();
