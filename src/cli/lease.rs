@@ -6,6 +6,8 @@ use kuberaft_types::internal::shown_name;
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
+use crate::client::ClientError;
+use crate::client::internal::revoke_empty_leases;
 use crate::client::wire::{DeletedReport, LeaseEntry, ListedLease, TTL_SECONDS_MAX};
 use crate::input;
 use crate::types::LeaseId;
@@ -16,9 +18,9 @@ pub(super) enum LeaseCommand {
     Grant(GrantFlags),
     /// Keep renewing a lease until interrupted
     KeepAlive(KeepAliveFlags),
-    /// Revoke a lease and delete its keys
-    Revoke(LeaseFlags),
-    /// List all leases
+    /// Revoke a lease and delete its keys, or revoke all leases without keys
+    Revoke(RevokeFlags),
+    /// List all leases, with their number of keys and the time left
     List(LeaseListFlags),
 }
 
@@ -65,6 +67,24 @@ pub(super) struct LeaseFlags {
 }
 
 #[derive(Clone, Debug, Args)]
+pub(super) struct RevokeFlags {
+    /// The lease ID, as printed by `lease grant`
+    #[arg(required_unless_present = "empty")]
+    id: Option<LeaseId>,
+
+    /// Revoke every lease that has no keys, including the sessions of clients that hold no lock
+    #[arg(long, conflicts_with = "id")]
+    empty: bool,
+
+    /// With --empty, keep the leases whose time to live is shorter than this
+    #[arg(long, value_name = "TTL", conflicts_with = "id", value_parser = ttl(1))]
+    min_ttl: Option<u64>,
+
+    #[command(flatten)]
+    common: LeaseListFlags,
+}
+
+#[derive(Clone, Debug, Args)]
 pub(super) struct LeaseListFlags {
     #[command(flatten)]
     client: ClientFlags,
@@ -83,7 +103,10 @@ pub(super) fn run(command: LeaseCommand) -> Result<(), CliError> {
             show(&lease, common.answer.output)
         }
         LeaseCommand::KeepAlive(flags) => keep_alive(&flags),
-        LeaseCommand::Revoke(LeaseFlags { id, common }) => {
+        LeaseCommand::Revoke(RevokeFlags { id: None, min_ttl, common, .. }) => {
+            revoke_empty(min_ttl.unwrap_or(1), &common)
+        }
+        LeaseCommand::Revoke(RevokeFlags { id: Some(id), common, .. }) => {
             let report = block_on(async {
                 let revoked = common.client.cluster()?.revoke_lease(id).await;
                 revoked.map_err(|error| common.client.explain_write(&error))
@@ -120,14 +143,35 @@ fn keep_alive(
     }))
 }
 
-fn show_listed(lease: &ListedLease, format: Format) -> Result<(), CliError> {
-    let ListedLease { entry, user: Some(user), .. } = lease else { return show(&lease.entry, format) };
-    match format {
-        Format::Text => {
-            print::text(&format!("{} {} s {}\n", entry.lease, entry.ttl_seconds, shown_name(user)))
-        }
-        Format::Json => print::json(lease),
+fn revoke_empty(seconds_min: u64, common: &LeaseListFlags) -> Result<(), CliError> {
+    let report = block_on(async {
+        revoke_empty_leases(&mut common.client.cluster()?, seconds_min).await.map_err(|error| match error {
+            ClientError::Problem(problem) if problem.status == 405 => CliError::Failed(
+                "a member is too old for --empty: upgrade all members, and finalize the upgrade".into(),
+            ),
+            error => common.client.explain(&error),
+        })
+    })?;
+    match common.answer.output {
+        Format::Text => print::text(&format!("leases revoked: {}\n", report.revoked)),
+        Format::Json => print::json(&report),
     }
+}
+
+fn show_listed(lease: &ListedLease, format: Format) -> Result<(), CliError> {
+    if format == Format::Json {
+        return print::json(lease);
+    }
+    let user = lease.user.as_ref().map(|user| format!(" {}", shown_name(user))).unwrap_or_default();
+    let left = lease.remaining_seconds.map(|left| format!(", left: {left} s")).unwrap_or_default();
+    // It comes last, because scripts count the columns before it.
+    let usage = lease.keys.map(|keys| format!(" (keys: {keys}{left})"));
+    print::text(&format!(
+        "{} {} s{user}{}\n",
+        lease.entry.lease,
+        lease.entry.ttl_seconds,
+        usage.unwrap_or_default()
+    ))
 }
 
 fn show(lease: &LeaseEntry, format: Format) -> Result<(), CliError> {

@@ -11,6 +11,7 @@ mod member_urls;
 mod supervision;
 mod time_slice;
 mod transport;
+mod turn_waker;
 
 /// For the other crates of the workspace. Not part of the API: it may change in any release.
 #[doc(hidden)]
@@ -18,6 +19,7 @@ pub mod internal {
     pub use crate::channel::{Dial, open as open_channel};
     pub use crate::listener::PortListener;
     pub use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
+    pub use crate::turn_waker::TurnWaker;
 
     /// Runs a replica on threads, with bounded queues between them.
     pub mod driver {

@@ -187,3 +187,39 @@ fn du_looks_below_a_common_name_and_keeps_a_group_of_many_small_keys() {
     }
     assert_eq!(lines(&cluster, "du")[11..13], ["56 B 4 prod:*", "100 B 1 (other)"]);
 }
+
+#[test]
+fn du_lists_many_folders_in_pages_and_folds_the_small_ones() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    for number in 0..120 {
+        node.put(&format!("{number:03}/state"), vec![0; if number == 77 { 91 } else { 1 }]).unwrap();
+    }
+    let rows = lines(&cluster, "du --depth 2");
+    assert_eq!(rows[1..3], ["100 B 1 077/", "100 B 1 077/state"]);
+    assert_eq!(rows[61..], ["900 B 90 (other)", "1.26 KiB 120 (total)"]);
+    let metrics = node.fetch("/metrics").1;
+    let served = metrics
+        .lines()
+        .filter(|line| line.starts_with("kuberaft_http_requests_total") && line.contains("/v1/folders"));
+    assert_eq!(served.map(|line| line.rsplit(' ').next().unwrap()).collect::<Vec<_>>(), ["1"]);
+    assert_eq!(lines(&cluster, "du --depth 2 -o json").concat().matches("/state").count(), 120);
+}
+
+#[test]
+fn empty_leases_are_told_from_the_one_in_use_and_revoked_together() {
+    let cluster = Cluster::start(1);
+    for line in
+        ["lease grant 1h", "put alive yes --ttl 24h", "put alive yes --ttl 24h", "put alive yes --ttl 24h"]
+    {
+        lines(&cluster, line);
+    }
+    let by_keys = || {
+        ["keys: 0, left: ", "keys: 1, left: "]
+            .map(|keys| lines(&cluster, "lease list").concat().matches(keys).count())
+    };
+    assert_eq!(by_keys(), [3, 1]);
+    assert_eq!(lines(&cluster, "lease revoke --empty --min-ttl 24h"), ["leases revoked: 2"]);
+    assert_eq!(lines(&cluster, "lease revoke --empty"), ["leases revoked: 1"]);
+    assert_eq!((by_keys(), lines(&cluster, "get alive")), ([0, 1], vec!["yes".to_owned()]));
+}

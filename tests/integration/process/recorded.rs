@@ -17,7 +17,7 @@ use super::released::converge;
 use crate::harness::{Cluster, Node, fail, is_quick, succeed};
 
 /// Add a folder here after recording it.
-const RECORDED: [&str; 9] = [
+const RECORDED: [&str; 10] = [
     "0.1.0/68e99d8-three-nodes",
     "0.1.0/format-7-three-nodes",
     "0.1.0/level-5-three-nodes",
@@ -27,6 +27,7 @@ const RECORDED: [&str; 9] = [
     "0.1.1/63e98ed1-three-nodes",
     "0.1.1/level-9-three-nodes",
     "0.1.2/f7ae5c32-three-nodes",
+    "0.1.3/level-10-three-nodes",
 ];
 const ROOT: &str = "--user=root:root-sesame";
 

@@ -93,7 +93,11 @@ fn a_users_leases_are_limited_and_stay_its_own_through_a_crash_and_both_kinds_of
         let shown = ["root", "bob", "ann"]
             .map(|to| must(node, "GET /v1/leases", &basic(to), "")["leases"][0]["user"].take());
         assert_eq!(shown, [json!("bob"), json!("bob"), Value::Null]);
-        assert!(cluster.command(&["lease", "list", ROOT]).stdout.ends_with(b" 3600 s bob\n"));
+        assert!(
+            String::from_utf8(cluster.command(&["lease", "list", ROOT]).stdout)
+                .unwrap()
+                .contains(" 3600 s bob (keys: 0, ")
+        );
     };
     check(&cluster);
     cluster.nodes[0].kill();

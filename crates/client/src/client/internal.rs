@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterClient, RequestKind};
 use super::connection::{
-    Client, ClientError, parse_json, refused_by, request, status_request, timeout_parameter,
+    Client, ClientError, encode, parse_json, refused_by, request, status_request, timeout_parameter,
 };
 pub use super::diagnosis::{
     ChangePage, ChangesFrom, KeyChange, MemberLatency, Percentiles, SizeReport, SizeRow, SlowRequest,
     TopCause, TopClient, TopCounts, TopHolding, TopKeys, TopReport, TopRow, TopTable, changes, sizes, top,
 };
-use super::wire::{ChangeResult, Consistency, StatusReport, StoreUsage};
+use super::wire::{ChangeResult, Consistency, FolderListing, StatusReport, StoreUsage};
 pub use crate::link::silence::SilenceReporter;
 use crate::link::silence::SilentEndpoints;
 
@@ -172,4 +172,43 @@ pub async fn finalize_upgrade(cluster: &mut ClusterClient) -> Result<ChangeResul
         request(Method::POST, target, Bytes::new())
     };
     parse_json(&cluster.run(RequestKind::Write, &post).await?)
+}
+
+/// The body of `DELETE /v1/leases`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct RevokedLeases {
+    /// How many have ended.
+    pub revoked: u64,
+}
+
+/// Revokes the leases without keys whose time to live is at least `seconds_min`.
+///
+/// # Errors
+/// [`ClientError::outcome`] says whether it may have been done.
+pub async fn revoke_empty_leases(
+    cluster: &mut ClusterClient,
+    seconds_min: u64,
+) -> Result<RevokedLeases, ClientError> {
+    let delete = |timeout| {
+        let target =
+            format!("/v1/leases?empty&min_ttl={seconds_min}s&timeout={}", timeout_parameter(Some(timeout)));
+        request(Method::DELETE, target, Bytes::new())
+    };
+    parse_json(&cluster.run(RequestKind::Write, &delete).await?)
+}
+
+/// As [`ClusterClient::folders`], for the folders that are `depth` levels down, and the keys above them. Members up to 0.1.2 refuse it.
+///
+/// # Errors
+/// The last one before the deadline.
+pub async fn deep_folders(
+    cluster: &mut ClusterClient,
+    prefix: &[u8],
+    depth: u8,
+    cursor: Option<&str>,
+) -> Result<FolderListing, ClientError> {
+    let cursor = cursor.map_or_else(String::new, |cursor| format!("cursor={cursor}&"));
+    cluster
+        .read_json(&format!("/v1/folders?prefix={}&depth={depth}&limit=1000&{cursor}", encode(prefix)))
+        .await
 }

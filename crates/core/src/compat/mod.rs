@@ -47,6 +47,19 @@ impl From<Record> for StateRecord {
     }
 }
 
+/// Replaces a stored change of access with the state that it leads to. `access` follows the records of a checkpoint, from the first on.
+#[must_use]
+pub fn whole_access(access: &mut Access, record: StateRecord) -> StateRecord {
+    let (next, index) = match &record {
+        StateRecord::Access(whole) => (whole.decode_access().ok(), whole.index()),
+        StateRecord::AccessDelta(delta) => (access.changed(&delta.change).ok(), delta.index),
+        _ => return record,
+    };
+    let Some(next) = next else { return record };
+    *access = next;
+    StateRecord::Access(AccessRecord::of_any_size(access, index))
+}
+
 /// Converts a record, unless [`Record`] has no variant for it.
 #[must_use]
 pub fn released_record(record: StateRecord) -> Option<Record> {
@@ -57,6 +70,9 @@ pub fn released_record(record: StateRecord) -> Option<Record> {
         StateRecord::Lease(lease) => Record::Lease(lease),
         StateRecord::Outcome(outcome) => Record::Outcome(outcome),
         StateRecord::Access(access) => Record::Outcome(Arc::clone(access.spelling())),
+        StateRecord::AccessDelta(delta) => Record::Outcome(Arc::clone(
+            AccessRecord::of_any_size(delta.result.as_ref()?, delta.index).spelling(),
+        )),
         StateRecord::Time(_)
         | StateRecord::Owner(_)
         | StateRecord::Eviction(_)

@@ -25,7 +25,7 @@ impl View {
     /// Whether a range is read too quickly to be worth another thread.
     #[must_use]
     pub fn is_brief_range(&self, request: &RangeRequest) -> bool {
-        self.range_cost(request, 0) <= BRIEF
+        self.reading_cost(request) <= BRIEF
     }
 
     /// Whether a transaction runs too quickly to be worth another thread, whichever branches it takes.
@@ -41,7 +41,7 @@ impl View {
         txn.success.iter().chain(&txn.failure).try_fold(left, |left, op| match op {
             Op::Put { .. } | Op::Delete(Keys::One(_)) => Some(left),
             Op::Delete(keys) => left.checked_sub(SEEK + self.count(keys) * DELETION),
-            Op::Range(request) => left.checked_sub(self.range_cost(request, 0)),
+            Op::Range(request) => left.checked_sub(self.reading_cost(request)),
             Op::Txn(txn) => self.spend_on_txn(txn, left),
         })
     }
@@ -52,6 +52,14 @@ impl View {
         }
         let operand_bytes = if let CompareTarget::Value(value) = target { value.len() } else { 0 };
         SEEK + self.count(keys) * per_row(keys.size_bytes() + operand_bytes)
+    }
+
+    /// As [`View::range_cost`], where no entry's fate depends on it. An order by key needs no sort.
+    fn reading_cost(&self, request: &RangeRequest) -> u64 {
+        if request.sort.is_some_and(|sort| sort.by == SortBy::Key) {
+            return self.range_cost(&RangeRequest { sort: None, ..request.clone() }, 0);
+        }
+        self.range_cost(request, 0)
     }
 
     /// The cost of a range after its transaction has made up to `own_changes` changes.
@@ -117,7 +125,7 @@ impl BriefWork {
         self.0.is_some()
     }
 
-    /// As [`BriefWork::add`]. A change of access is never brief: it encodes all users, and may scan a new quota's keys.
+    /// As [`BriefWork::add`]. A change of access is never brief: it hashes all users, and may scan a new quota's keys.
     pub fn add_work(&mut self, state: &View, work: &Work) -> bool {
         match work {
             Work::Command(command) => self.add(state, &command.action),

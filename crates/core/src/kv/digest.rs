@@ -36,7 +36,11 @@ impl StateRecord {
             Self::Lease(lease) => digest_lease(lease),
             Self::Outcome(outcome) => digest_outcome(outcome),
             Self::Access(access) => access.digest(),
-            Self::Time(_) | Self::Owner(_) | Self::Eviction(_) | Self::MemoryQuota(_) => return,
+            Self::Time(_)
+            | Self::Owner(_)
+            | Self::Eviction(_)
+            | Self::AccessDelta(_)
+            | Self::MemoryQuota(_) => return,
         };
         state.sum = state.sum.wrapping_add(digest);
     }

@@ -72,7 +72,7 @@ pub fn lease_bytes(view: &View) -> u64 {
 impl View {
     /// Who pays for a command of an authorized principal.
     pub(super) fn payer<'a>(&self, level: FeatureLevel, principal: Option<&'a Principal>) -> Payer<'a> {
-        let is_root = |name: &str| self.access().users().get(name).is_some_and(User::is_root);
+        let is_root = |name: &str| self.access().users.get(name).is_some_and(User::is_root);
         match principal {
             _ if level < HOLDINGS_LEVEL => Payer::Nobody,
             _ if !self.access().is_enabled() => Payer::Everybody,

@@ -1,13 +1,16 @@
 //! What other crates of the workspace need of the state machine. It is not part of the API.
 
+pub use super::access::in_force::{lost_rights, role_named, user_named};
 pub use super::access::restored::{
     OldFences, empty_rows, is_ahead_of_restored, with_etcd_remains, without_logins,
 };
+pub use super::access::state::DELTA_LEVEL;
+pub use super::access::tenants::tenants_near_quota;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use super::codec::compressed::fuzzing;
 pub use super::codec::{
-    AccessRecord, EntryError, EntryFrames, check_decodable, command_bytes, compress_entry, decode_entry,
-    decode_outline,
+    AccessDelta, AccessRecord, EntryError, EntryFrames, check_decodable, command_bytes, compress_entry,
+    decode_entry, decode_outline,
 };
 pub use super::follow::abridged::{ABRIDGED_LEVEL, AbridgedRevision};
 pub use super::holdings::{Holding, lease_bytes, leases_of_user, outcomes_of_user, user_of_lease};
@@ -15,7 +18,7 @@ pub use super::limits::{
     HOLDINGS_LEVEL, OUTCOME_BYTES_MAX, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_MIN,
     tenant_leases_max, user_share,
 };
-pub use super::quota::MEMORY_QUOTA_LEVEL;
+pub use super::quota::{MEMORY_QUOTA_LEVEL, keeps_history};
 pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
 pub use super::row::{
     compressed_stub, expanded_len, is_compressed, stored_len, stored_value, with_stored_value,
@@ -34,7 +37,7 @@ pub use super::values::{
 pub use super::watch::compacted::{CompactedHistory, keep_compacted, release_compacted};
 use super::{Answer, Command, Keys, MigratedState, Model, Row, Store, Submission, View, WatchHub, WatcherId};
 #[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::{released_answer, released_record};
+pub use crate::compat::{released_answer, released_record, whole_access};
 use crate::types::{FeatureLevel, LogIndex, LogTime, Revision};
 pub use crate::wall_time::{
     CLOCK_TOLERANCE, ClockPeriod, ClockReading, TIME_LEVEL, TimeLocation, WallTime, locate, proposed_bytes,

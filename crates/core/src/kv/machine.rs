@@ -230,6 +230,24 @@ impl Store {
         result
     }
 
+    /// Ends the leases without keys that have a time to live of at least `seconds_min`. The result counts them as deleted.
+    pub(super) fn end_empty_leases(
+        &mut self,
+        index: LogIndex,
+        seconds_min: u64,
+        changes: &mut Vec<StateRecord>,
+    ) -> TxnResult {
+        let empty =
+            self.leases().filter(|lease| lease.key_count() == 0 && lease.record().ttl_seconds >= seconds_min);
+        let ids: Vec<_> = empty.map(|lease| lease.record().id).collect();
+        for id in &ids {
+            self.end_lease(index, *id, changes);
+        }
+        self.keep_quota(index, changes);
+        let ended = OpResult::Delete { deleted: ids.len() as u64, previous: Vec::new() };
+        TxnResult { revision: self.revision(), unmet: None, results: [ended].into_iter().collect() }
+    }
+
     fn carry_out(&mut self, bounds: Bounds<'_>, txn: &Txn, changes: &mut Vec<StateRecord>) -> Answer {
         let mut plan = TxnPlan::default();
         self.plan(bounds, txn, &mut plan)?;

@@ -80,6 +80,7 @@ impl Store {
                 | StateRecord::Time(_)
                 | StateRecord::Owner(_)
                 | StateRecord::Eviction(_)
+                | StateRecord::AccessDelta(_)
                 | StateRecord::MemoryQuota(_)
                 | StateRecord::Lease(_)
                 | StateRecord::Access(_) => {}
@@ -153,6 +154,7 @@ impl MigratedState {
             | StateRecord::Time(_)
             | StateRecord::Owner(_)
             | StateRecord::Eviction(_)
+            | StateRecord::AccessDelta(_)
             | StateRecord::MemoryQuota(_)
             | StateRecord::Lease(_)
             | StateRecord::Access(_) => return Err("unknown kind"),

@@ -20,6 +20,14 @@ pub(super) fn resident_bytes(row: &Row, bytes: usize) -> usize {
     }
 }
 
+/// Returns whether the state can grow by `bytes` before a quota has it compact its history.
+#[must_use]
+pub fn keeps_history(view: &View, bytes: u64) -> bool {
+    let fits = |quota: Option<QuotaRecord>, used: u64| quota.is_none_or(|quota| used + bytes <= quota.bytes);
+    fits(view.quota(), view.live_bytes() + view.history_bytes())
+        && fits(view.memory_quota(), view.resident_bytes() + view.resident_history_bytes())
+}
+
 impl View {
     /// Whether a follower must pause, since it cannot compact by itself. A source with the same quotas holds a tenth more than they.
     #[doc(hidden)]

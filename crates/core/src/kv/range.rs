@@ -180,7 +180,7 @@ impl Sort {
 }
 
 impl View {
-    /// Reads a range. Without filter and order, it takes time for the rows that are returned, and not for those in the
+    /// Reads a range. By key and without a filter, it takes time for the rows that are returned, and not for those in the
     /// range. For an earlier revision, the changes since then add to that.
     ///
     /// # Errors
@@ -204,11 +204,19 @@ impl View {
             return RangeResult { count, ..RangeResult::default() };
         }
         let limit = if *limit == 0 { usize::MAX } else { usize::try_from(*limit).unwrap_or(usize::MAX) };
+        let rows = if *sort == Some(Sort { by: SortBy::Key, descending: true }) {
+            let newest = self.newest_rows_backwards(keys, end.main <= self.revision());
+            Box::new(newest.filter_map(move |newest| self.row_before(newest, end)))
+        } else {
+            self.rows_before(keys, end)
+        };
+        // The index has the order of the keys, in either direction.
+        let sort = sort.filter(|sort| sort.by != SortBy::Key);
         if sort.is_none() && *filter == Filter::default() {
-            let rows: Vec<Row> = self.rows_before(keys, end).take(limit).cloned().collect();
+            let rows: Vec<Row> = rows.take(limit).cloned().collect();
             return RangeResult { more: count > rows.len() as u64, rows, count };
         }
-        let mut matching = self.rows_before(keys, end).filter(|row| filter.takes(row)).fuse();
+        let mut matching = rows.filter(|row| filter.takes(row)).fuse();
         let (rows, more) = match sort {
             Some(sort) => sort.select(self, matching, limit),
             None => (matching.by_ref().take(limit).cloned().collect(), matching.next().is_some()),

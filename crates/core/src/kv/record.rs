@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::codec::AccessDelta;
 use super::times::TimeMark;
 use super::{AccessRecord, Row, TxnResult};
 use crate::types::{LeaseId, LogIndex, LogTime, Revision};
@@ -23,6 +24,8 @@ pub enum StateRecord {
     Outcome(Arc<Remembered>),
     /// The whole state of access control. It is stored among the outcomes, in the order of the entries.
     Access(AccessRecord),
+    /// A change of that state, in the same order. Only checkpoints have these.
+    AccessDelta(Arc<AccessDelta>),
     /// When the following rows were made.
     Time(TimeMark),
     /// Who granted a lease. It follows the record of that lease, and holds until the lease ends.

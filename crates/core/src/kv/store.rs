@@ -88,6 +88,7 @@ impl Store {
             StateRecord::Eviction(index) => _ = self.now.outcomes.remove(index),
             StateRecord::Time(mark) => self.now.times.push(mark),
             StateRecord::Access(record) => self.restore_access(record),
+            StateRecord::AccessDelta(delta) => self.restore_delta(&delta),
             StateRecord::Outcome(outcome) => self.now.outcomes.add(outcome),
         }
     }

@@ -1,6 +1,10 @@
 //! What a log entry asks of the store, and on whose behalf.
 
+use std::sync::Arc;
+
+use super::access::state::DELTA_LEVEL;
 use super::access::{AccessChange, AccessError, Need, Principal, Right};
+use super::codec::AccessDelta;
 use super::outcomes::{OutcomeScope, SCOPED};
 use super::{
     AccessRecord, Action, Command, IdempotencyKey, Keys, StateRecord, Store, TxnError, TxnResult, View,
@@ -111,8 +115,11 @@ impl Store {
         self.authorize_submission(&submission).map_err(denied)?;
         self.check_active(&submission.work).map_err(denied)?;
         match submission.work {
+            Work::Access(AccessChange::RevokeEmptyLeases(seconds)) => {
+                Ok(self.end_empty_leases(at, seconds, changes))
+            }
             Work::Access(change) => {
-                self.change_access(at, &change, changes).map_err(denied)?;
+                self.change_access(level, at, &change, changes).map_err(denied)?;
                 Ok(TxnResult { revision, ..TxnResult::default() })
             }
             Work::Command(mut command) => {
@@ -132,6 +139,7 @@ impl Store {
 
     fn change_access(
         &mut self,
+        level: FeatureLevel,
         at: LogIndex,
         change: &AccessChange,
         changes: &mut Vec<StateRecord>,
@@ -147,8 +155,17 @@ impl Store {
         };
         if let Some(access) = access.filter(|access| access != self.access()) {
             let record = AccessRecord::new(&access, at)?;
-            changes.push(StateRecord::Access(record.clone()));
-            self.now.set_access(access, record);
+            changes.push(if level >= DELTA_LEVEL && change.is_delta() {
+                StateRecord::AccessDelta(Arc::new(AccessDelta {
+                    index: at,
+                    change: change.clone(),
+                    result: Some(access.clone()),
+                }))
+            } else {
+                StateRecord::Access(record.clone())
+            });
+            let only_widens = change.only_widens(self.access());
+            self.now.set_access(access, at, Some(record), only_widens);
         }
         Ok(())
     }
@@ -157,7 +174,16 @@ impl Store {
     pub(super) fn restore_access(&mut self, record: AccessRecord) {
         let access = record.decode_access().expect("it was checked when the record was decoded");
         if self.rules().restores_access() {
-            self.now.set_access(access, record);
+            self.now.set_access(access, record.index(), Some(record), false);
+        }
+    }
+
+    /// Makes a stored change again. It has succeeded on this very state, since the records before it are counted and verified.
+    pub(super) fn restore_delta(&mut self, delta: &AccessDelta) {
+        if let Ok(access) = self.access().changed(&delta.change)
+            && self.rules().restores_access()
+        {
+            self.now.set_access(access, delta.index, None, false);
         }
     }
 

@@ -158,6 +158,27 @@ impl<E: Keyed> Tree<E> {
         entries
     }
 
+    /// The entries below `end` whose sums are wanted, by falling key. Does not visit subtrees whose sums are not.
+    pub(super) fn iter_before(
+        &self,
+        end: Option<&E::Key>,
+        is_wanted: fn(&E::Sum) -> bool,
+    ) -> impl Iterator<Item = &E> {
+        let mut rest = Entries { above: Vec::new(), leaf: [].iter(), is_wanted };
+        rest.descend_before(&self.root, end);
+        std::iter::from_fn(move || {
+            loop {
+                if let Some(entry) = rest.leaf.rfind(|entry| is_wanted(&entry.sum())) {
+                    return Some(entry);
+                }
+                match rest.above.last_mut()?.rfind(|subtree| is_wanted(&subtree.sum)) {
+                    Some(subtree) => rest.descend_before(&subtree.node, None),
+                    None => drop(rest.above.pop()),
+                }
+            }
+        })
+    }
+
     /// The entry with the lowest key.
     pub(super) fn first(&self) -> Option<&E> {
         self.iter().next()
@@ -482,6 +503,25 @@ pub(super) struct Entries<'a, E: Keyed> {
 }
 
 impl<'a, E: Keyed> Entries<'a, E> {
+    /// As [`Entries::descend`], but keeps what precedes the key.
+    fn descend_before(&mut self, mut node: &'a TreeNode<E>, key: Option<&E::Key>) {
+        loop {
+            match node {
+                TreeNode::Leaf(leaf) => {
+                    let end =
+                        key.map_or(leaf.entries.len(), |key| leaf.position(key).unwrap_or_else(|at| at));
+                    self.leaf = leaf.entries[..end].iter();
+                    return;
+                }
+                TreeNode::Inner(subtrees) => {
+                    let at = key.map_or(subtrees.len() - 1, |key| subtree_of(subtrees, key));
+                    self.above.push(subtrees[..at].iter());
+                    node = &subtrees[at].node;
+                }
+            }
+        }
+    }
+
     /// Continues with a node, from a key on.
     fn descend(&mut self, mut node: &'a TreeNode<E>, key: Option<&E::Key>) {
         loop {

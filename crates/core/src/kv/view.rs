@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use smallvec::SmallVec;
 
-use super::access::InForce;
+use super::access::{InForce, TenantCount};
 use super::codec::{COMPACTION_BYTES, EntryFrames, LEASE_BYTES, QUOTA_BYTES};
 use super::digest::{digest_bytes, digest_quota, digest_state};
 use super::history::{ChangeCounts, History, RowSum};
@@ -13,7 +13,7 @@ use super::outcomes::Outcomes;
 use super::times::TimeMarks;
 use super::tree::{Keyed, Put, Tree};
 use super::values::ValueError;
-use super::{AccessRecord, Keys, Lease, QuotaRecord, Row, RowChange, StateRecord, StoreRules};
+use super::{Keys, Lease, QuotaRecord, Row, RowChange, StateRecord, StoreRules};
 use crate::types::{LeaseId, LogIndex, Revision, RowRevision};
 
 /// The state at one moment. Taking one costs the same for any number of keys, and later writes do not change it:
@@ -40,7 +40,7 @@ pub struct View {
     pub(super) frames: EntryFrames,
     pub(super) in_force: Arc<InForce>,
     /// What each tenant's keys and values take, in the order of the prefixes.
-    pub(super) tenant_bytes: Arc<[u64]>,
+    pub(super) tenant_counts: Tree<TenantCount>,
     rows: RowSum,
     rules: StoreRules,
 }
@@ -95,7 +95,7 @@ impl View {
             read_failure: None,
             frames: EntryFrames::default(),
             in_force: Arc::default(),
-            tenant_bytes: Arc::default(),
+            tenant_counts: Tree::default(),
             rows: RowSum::default(),
             rules: StoreRules::default(),
         }
@@ -136,6 +136,17 @@ impl View {
     /// As [`View::rows`], with deletions that are remembered.
     pub(super) fn newest_rows<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = &'a Row> {
         self.keys.iter_from(keys.first()).take_while(|row| keys.contains(row.key()))
+    }
+
+    /// The newest rows of a range by falling key, with or without the deletions that are remembered.
+    pub(super) fn newest_rows_backwards<'a>(
+        &'a self,
+        keys: &'a Keys,
+        with_deletions: bool,
+    ) -> impl Iterator<Item = &'a Row> {
+        let end = if let Keys::Range { to, .. } = keys { Some(&to[..]) } else { None };
+        let rows = self.keys.iter_before(end, if with_deletions { |_| true } else { |keys| *keys > 0 });
+        rows.take_while(|row| keys.contains(row.key()))
     }
 
     /// What a key held at a revision.
@@ -269,8 +280,13 @@ impl View {
     #[must_use]
     pub fn hash(&self) -> u64 {
         let quota = self.quota.map_or(0, digest_quota);
-        let digests =
-            [self.rows.digest, self.leases.digest(), self.outcomes.digest(), quota, self.in_force.digest];
+        let digests = [
+            self.rows.digest,
+            self.leases.digest(),
+            self.outcomes.digest(),
+            quota,
+            self.in_force.sums().digest,
+        ];
         let sum = digests.into_iter().fold(0, u64::wrapping_add);
         digest_state(sum, self.revision, self.compact_revision())
     }
@@ -290,7 +306,7 @@ impl View {
             mark.map(StateRecord::Time).or_else(|| rows.next().map(StateRecord::Row))
         });
         let mut outcomes: Vec<_> = self.outcomes.records().map(StateRecord::Outcome).collect();
-        if let Some(access) = &self.in_force.record {
+        if let Some(access) = self.in_force.record() {
             let is_earlier = |record: &_| matches!(record, StateRecord::Outcome(outcome) if outcome.index < access.index());
             outcomes.insert(outcomes.partition_point(is_earlier), StateRecord::Access(access.clone()));
         }
@@ -328,7 +344,7 @@ impl View {
     pub fn size_bytes(&self) -> u64 {
         let compaction = if self.compact_revision() > Revision(0) { COMPACTION_BYTES as u64 } else { 0 };
         let quota = if self.quota.is_some() { QUOTA_BYTES as u64 } else { 0 };
-        let access = self.in_force.record.as_ref().map_or(0, AccessRecord::size_bytes) as u64;
+        let access = self.in_force.sums().bytes;
         compaction + quota + access + self.rows.bytes + self.leases.bytes() + self.outcomes.bytes()
     }
 

@@ -10,13 +10,12 @@ use crate::client::internal::QuotaUsage;
 use crate::driver::internal::{SupervisedReplica, replica_facts};
 use crate::driver::{Handle, ReplicaStatus, unix_ms};
 use crate::kv::View;
-use crate::kv::internal::lease_bytes;
+use crate::kv::internal::{lease_bytes, tenants_near_quota};
 use crate::tls::internal::certificate_expiry;
 use crate::types::NodeId;
 
 /// As in the alerts.
 const NEAR_QUOTA_PERCENT: u64 = 80;
-const TENANT_NEAR_PERCENT: u128 = 90;
 const CERTIFICATE_NOTICE_S: u64 = 7 * 86_400;
 
 /// Containers have host names of their own, but share the kernel's boot ID.
@@ -103,13 +102,8 @@ impl HealthOps<'_> {
         else {
             return Vec::new();
         };
-        let is_near = |used: u64, limit: Option<u64>| {
-            limit.is_some_and(|limit| u128::from(used) * 100 >= u128::from(limit) * TENANT_NEAR_PERCENT)
-        };
         // The status needs no credentials, so the tenant is not named.
-        let has_full_tenant = (store.tenant_usage()).any(|usage| {
-            is_near(usage.bytes, usage.quota.bytes_max) || is_near(usage.keys, usage.quota.keys_max)
-        });
+        let has_full_tenant = tenants_near_quota(&store) > 0;
         let exceeded =
             [store.quota(), store.memory_quota()].map(|quota| quota.is_some_and(|quota| quota.is_exceeded));
         let usages = quotas(&store);

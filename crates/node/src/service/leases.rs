@@ -13,8 +13,10 @@ use super::audit::{AuditLevel, Subject};
 use super::{ErrorCode, LeaseOps, RequestError, random_id};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
-use crate::kv::access::{Need, Right};
-use crate::kv::{Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, View};
+use crate::kv::access::{AccessChange, Need, Right};
+use crate::kv::{
+    Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission, TxnResult, View, Work,
+};
 use crate::ledger::{Budget, Holder, Share};
 use crate::types::{self, Consistency, LeaseId, Revision};
 
@@ -153,11 +155,39 @@ impl LeaseOps<'_> {
     ) -> Result<(Revision, u64), RequestError> {
         check_id(lease)?;
         let result = self.0.keys().write(permit, Action::Revoke(lease).into(), deadline).await?;
-        let deleted = match result.results.first() {
-            Some(OpResult::Delete { deleted, .. }) => *deleted,
-            _ => 0,
+        Ok((result.revision, deleted_by(&result)))
+    }
+
+    /// Ends the leases without keys that live at least `seconds_min`, and returns their number. Apply chooses them, so no key that
+    /// is attached meanwhile can be lost.
+    pub(crate) async fn revoke_empty(
+        self,
+        permit: &Permit,
+        seconds_min: u64,
+        deadline: Instant,
+    ) -> Result<u64, RequestError> {
+        let change = AccessChange::RevokeEmptyLeases(seconds_min);
+        let (text, work) = (change.to_string(), Work::Access(change));
+        let submission = Submission { principal: Some(permit.principal.clone()), shown: Vec::new(), work };
+        let line = self.0.audit().begin(permit, AuditLevel::Admin, Subject::Change(&text, &[]));
+        let result = self.0.keys().propose(permit, submission.encode(), deadline).await;
+        line.end(result.as_ref().map(|result| Some(result.revision)));
+        Ok(deleted_by(&result?))
+    }
+
+    /// Returns how long each of the listed `leases` still lives, unless this is a secondary, which does not count down.
+    pub(crate) async fn remaining_seconds(
+        self,
+        leases: &[Lease],
+        deadline: Instant,
+    ) -> Result<Vec<Option<u64>>, RequestError> {
+        let view = self.0.keys().loaded_store(deadline).await?.view();
+        let counts = view.access().follow().following().is_none();
+        let timer = self.0.running()?.leases.timer();
+        let left = |lease: &Lease| {
+            counts.then(|| timer.remaining(lease.record().id, &view).unwrap_or_default().as_secs())
         };
-        Ok((result.revision, deleted))
+        Ok(leases.iter().map(left).collect())
     }
 
     /// A lease, and how long it still lives; `None` if there is none with this id. The caller says whether it `shows_keys`.
@@ -224,6 +254,10 @@ impl LeaseOps<'_> {
             .await?
             .view())
     }
+}
+
+fn deleted_by(result: &TxnResult) -> u64 {
+    if let Some(OpResult::Delete { deleted, .. }) = result.results.first() { *deleted } else { 0 }
 }
 
 /// Refuses a time to live that is out of range.

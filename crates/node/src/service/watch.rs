@@ -15,13 +15,13 @@ use super::keys::history::compacted;
 use super::{RequestError, Service, WatchOps};
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
-use crate::kv::access::Need;
-use crate::kv::internal::{CompactedHistory, keep_compacted, release_compacted, watched_keys};
-use crate::kv::{Delivery, Keys, Store, WatchHub, WatcherId};
+use crate::kv::access::{Need, Principal};
+use crate::kv::internal::{CompactedHistory, keep_compacted, lost_rights, release_compacted, watched_keys};
+use crate::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId};
 use crate::ledger::{Budget, Resource, Share};
 use crate::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use crate::traffic::{KeysName, RequestTrace, Traffic, TrafficTables};
-use crate::types::{self, LogIndex, Revision};
+use crate::types::{self, Revision};
 
 /// About as much is delivered at one time, in bytes of keys and values.
 const DELIVERY_BYTES: usize = 128 << 10;
@@ -52,8 +52,8 @@ struct State {
     hub: WatchHub,
     /// The stream of each watcher, and the memory that the watcher takes.
     streams: BTreeMap<WatcherId, (Arc<ReadyWatchers>, usize)>,
-    /// The change of access against which all watchers were last checked, or woken to be.
-    access_index: LogIndex,
+    /// The users and roles against which all watchers were last checked, or woken to be.
+    access: Arc<View>,
 }
 
 /// The watchers of a stream that have something to take.
@@ -63,6 +63,7 @@ struct ReadyWatchers {
     added: Notify,
     /// Names their client.
     trace: RequestTrace,
+    principal: Principal,
 }
 
 /// Watchers of one client, who receives what each of them has to deliver in turn. They end when it is dropped.
@@ -102,7 +103,11 @@ impl WatchOps<'_> {
         Ok(WatchStream {
             watchers: Arc::clone(&running.watchers),
             replica: running.replica.clone(),
-            ready: Arc::new(ReadyWatchers { trace: permit.trace.clone(), ..ReadyWatchers::default() }),
+            ready: Arc::new(ReadyWatchers {
+                trace: permit.trace.clone(),
+                principal: permit.principal.clone(),
+                ..ReadyWatchers::default()
+            }),
             permit,
             traffic: Arc::clone(&self.0.meters.traffic),
             is_auth_required: self.0.access().is_required(),
@@ -152,7 +157,7 @@ impl Watchers {
     pub(super) fn follow(replica: &Handle, metrics: &Metrics, memory: Budget) -> Arc<Self> {
         let (meter, count) = (MutexMeter::new(metrics, "watch_hub"), metrics.kv_watchers.clone());
         let hub = WatchHub::new(&Store::at(replica.summary().revision));
-        let state = State { hub, streams: BTreeMap::new(), access_index: LogIndex(0) };
+        let state = State { hub, streams: BTreeMap::new(), access: replica.access() };
         let watchers = Arc::new(Self {
             state: Mutex::new(state),
             meter,
@@ -260,10 +265,11 @@ impl Watchers {
 
 impl State {
     fn publish(&mut self, replica: &Handle) {
-        let Self { hub, streams, access_index, .. } = self;
+        let Self { hub, streams, access } = self;
+        let before = std::mem::replace(access, replica.access());
         // A watcher that lost its permission ends now, and not with its next change.
-        if std::mem::replace(access_index, replica.access().access_index()) != *access_index {
-            for (id, (ready, _)) in &*streams {
+        if let Some(has_lost) = lost_rights(&before, access) {
+            for (id, (ready, _)) in streams.iter().filter(|(_, (ready, _))| has_lost(&ready.principal)) {
                 ready.add(*id);
             }
         }

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use crate::client::internal::TopClient;
-use crate::kv::{Filter, Keys, Op, RangeRequest, Txn, View};
+use crate::kv::{Filter, Keys, Op, RangeRequest, SortBy, Txn, View};
 use crate::types::Revision;
 
 /// Texts are copied and cut to this length. A slice would keep the whole request in memory.
@@ -232,7 +232,9 @@ pub(crate) fn scanned_rows(view: &View, request: &RangeRequest) -> u64 {
     if matches!(request.keys, Keys::One(_)) || (request.count_only && !is_past) {
         return 0;
     }
-    let ends_at_limit = request.limit > 0 && request.sort.is_none() && request.filter == Filter::default();
+    let ends_at_limit = request.limit > 0
+        && request.sort.is_none_or(|sort| sort.by == SortBy::Key)
+        && request.filter == Filter::default();
     view.count(&request.keys).min(if ends_at_limit { request.limit } else { u64::MAX })
 }
 

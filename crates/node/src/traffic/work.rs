@@ -114,6 +114,13 @@ impl Payer {
         }
     }
 
+    /// Charges for an entry that took this member so long to apply. As in the estimate for brief ones, three members do that.
+    pub(crate) fn charge_apply(&self, took: Duration) {
+        if let Some((traffic, trace)) = &self.0 {
+            traffic.count_work(trace, u64::try_from(3 * took.as_micros()).unwrap_or(0), 0);
+        }
+    }
+
     /// Runs a task of the request, and measures it.
     pub(crate) async fn run<F: Future>(self, task: F) -> F::Output {
         let mut task = Box::pin(task);

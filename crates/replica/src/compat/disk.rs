@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use super::{LiveRecords, Staging, StateStore, internal};
 use crate::kv::Record;
-use crate::kv::internal::{StateRecord, StoredBytes, released_record};
+use crate::kv::access::Access;
+use crate::kv::internal::{StateRecord, StoredBytes, released_record, whole_access};
 use crate::raft::{self, AppendEntries};
 use crate::replica::recovery::{RecoveredReplica, RecoveryError, StoredReplica, recover};
 use crate::storage::files::OsFiles;
@@ -36,7 +37,10 @@ impl StateStore for SledState {
     }
 
     fn restore(&self, take: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        self.0.restore(&mut |record| released_record(record).into_iter().for_each(&mut *take))
+        let mut access = Access::default();
+        self.0.restore(&mut |record| {
+            released_record(whole_access(&mut access, record)).into_iter().for_each(&mut *take);
+        })
     }
 
     fn make_room(&mut self, records: &[Record]) -> Result<bool, StorageError> {

@@ -120,6 +120,10 @@ pub struct BatchOutput {
     pub marks: Vec<(LogIndex, StateDigest)>,
     /// What this node should propose if it leads: its quota, or a compaction because there is too much history.
     pub upkeep: Option<Box<Action>>,
+    /// Reads the thread's CPU time, if `costs` are wanted.
+    pub stopwatch: Option<fn() -> Duration>,
+    /// What the costly ones among the answered entries took.
+    pub costs: Vec<(ProposalId, Duration)>,
 }
 
 impl BatchOutput {
@@ -419,6 +423,10 @@ impl Apply {
             }
         }
         if let Some((submission, frames)) = submission {
+            // The clock is a system call, which would cost more than a brief entry does.
+            let is_costly =
+                |_: &_| proposal.is_some() && !BriefWork::default().add_work(store, &submission.work);
+            let timed = out.stopwatch.filter(is_costly).map(|read| (read, read()));
             let answer = match submission.work {
                 Work::Command(command) if store.ignores(&command, entry.term) => {
                     Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
@@ -433,6 +441,7 @@ impl Apply {
             };
             if let Some(id) = proposal {
                 out.answers.push((*id, answer));
+                out.costs.extend(timed.map(|(read, before)| (*id, read().saturating_sub(before))));
             }
         }
         self.release_previous(store);
@@ -464,6 +473,9 @@ pub trait BatchApply {
 
     /// Returns whether the state has all entries that apply was given. If not, no read may be served from it.
     fn is_current(&self) -> bool;
+
+    /// Returns whether a light batch would find nothing to wait for, and no other work.
+    fn is_at_rest(&self) -> bool;
 
     /// Returns what has cut history short since the last call.
     fn take_history_cuts(&mut self) -> Vec<HistoryCut>;
@@ -501,6 +513,10 @@ impl BatchApply for Apply {
 
     fn is_current(&self) -> bool {
         self.standing == ApplyStanding::Current
+    }
+
+    fn is_at_rest(&self) -> bool {
+        self.is_current() && self.store.is_at_rest()
     }
 
     fn take_history_cuts(&mut self) -> Vec<HistoryCut> {

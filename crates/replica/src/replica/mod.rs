@@ -11,6 +11,7 @@ mod apply;
 pub mod archive;
 mod checkpointer;
 mod lanes;
+mod light;
 mod log;
 mod log_repair;
 pub mod recovery;
@@ -42,6 +43,7 @@ pub mod internal {
     pub use super::apply::{BatchApply, BatchOutput};
     pub use super::archive::replay::PageReplay;
     pub use super::checkpointer::{BatchChanges, CheckpointWork};
+    pub use super::light::is_light;
     pub use super::log::{TRAILING_BYTES, log_surplus, segment_bytes, set_trailing_bytes};
     pub use super::log_repair::{LogCondition, note_log_failure, tend_log};
     pub use super::retention::{HistoryCut, TwoQuotas};

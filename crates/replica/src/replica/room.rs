@@ -28,6 +28,7 @@ pub fn frees_space(command: &Bytes) -> bool {
                 AccessChange::TrustSigner(_)
                     | AccessChange::ClearAlarm(_)
                     | AccessChange::SetMemoryQuota(_)
+                    | AccessChange::RevokeEmptyLeases(_)
                     | AccessChange::DeleteUser(_)
                     | AccessChange::DeleteRole(_)
                     | AccessChange::RevokeRole(..)

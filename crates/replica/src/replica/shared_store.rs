@@ -9,7 +9,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::kv::internal::{CompactedHistory, StateMachine};
+use crate::kv::internal::{CompactedHistory, StateMachine, keeps_history};
 use crate::kv::{QuotaRecord, Store, View};
 use crate::storage::{CheckpointStore, StorageError};
 use crate::types::Revision;
@@ -191,6 +191,14 @@ impl SharedStore {
         drop(slot.store.replace(new));
         slot.unloaded = None;
         Ok(())
+    }
+
+    /// Returns whether nobody reads the state at this moment, and no compaction is near or has left rows to free. Freeing the last
+    /// row of a deleted value file closes it, which waits for the disk.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.slot.try_write().is_ok_and(|slot| {
+            slot.store.is_swept() && keeps_history(&slot.store, super::light::GROWTH_BYTES_MAX)
+        })
     }
 
     fn slot(&self) -> RwLockReadGuard<'_, StoreSlot> {

@@ -93,6 +93,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
         | StateRecord::Time(_)
         | StateRecord::Owner(_)
         | StateRecord::Eviction(_)
+        | StateRecord::AccessDelta(_)
         | StateRecord::MemoryQuota(_)
         | StateRecord::Lease(_)
         | StateRecord::Access(_) => {}

@@ -1,14 +1,19 @@
 //! Apply's thread: changes the state, answers clients, passes changes to the checkpoint.
+//!
+//! While it is idle, the core applies a [light](is_light) batch in its own turn, because that takes less time than waking the thread.
 
+use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, RecvError};
 use std::time::{Duration, Instant};
 
 use kuberaft_core::internal::Stage;
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 
 use super::checkpoint::ChangesIn;
 use super::core_thread::CoreSender;
 use super::messages::{Callers, Completion};
+use super::repair_thread::locked;
 use super::room::SharedRoom;
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
@@ -16,14 +21,14 @@ use super::stamps::Stamps;
 use super::unix_ms;
 use crate::kv::View;
 use crate::kv::internal::StateRecord;
-use crate::metrics::{Metrics, MutexMeter};
+use crate::metrics::{IntGauge, Metrics, MutexMeter};
 use crate::raft::{ApplyInput, Refusal, RefusalReason};
 use crate::replica::archive::StateStamp;
-use crate::replica::internal::{BatchApply, BatchOutput, HistoryCut};
+use crate::replica::internal::{BatchApply, BatchOutput, HistoryCut, is_light};
 use crate::replica::turn::ApplyJob;
 use crate::replica::{Apply, ApplyError};
 use crate::supervision::Beat;
-use crate::types::Revision;
+use crate::types::{LogIndex, Revision};
 
 /// After this time without a job, the node counts as idle.
 const IDLE_AFTER: Duration = Duration::from_millis(5);
@@ -33,26 +38,41 @@ const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 const VALUE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) struct ApplyQueues {
-    pub(super) jobs: Receiver<ApplyJob<Callers>>,
-    pub(super) done: CoreSender<Completion>,
+/// Where the effects of a batch go.
+pub(super) struct ApplyOutlets {
     pub(super) changes: ChangesIn,
     /// Announces each new revision of the store, and each loaded snapshot.
     pub(super) revision: watch::Sender<Revision>,
     pub(super) stamps: Stamps,
     pub(super) room: SharedRoom,
+    pub(super) send_snapshot: SendSnapshot,
+}
+
+/// Apply, with what goes with each batch. Its thread owns it, and the core may borrow it.
+pub(super) struct Applier {
+    apply: Apply,
+    outlets: ApplyOutlets,
+    metrics: Metrics,
+    history: HistoryWatch,
+    is_full: [bool; 2],
+    access_index: LogIndex,
+    waiting: IntGauge,
+    meter: MutexMeter,
 }
 
 /// An idle node frees what a compaction has left, until a job comes. A busy node frees a little with each batch.
-fn next_job(apply: &mut Apply, jobs: &Receiver<ApplyJob<Callers>>) -> Result<ApplyJob<Callers>, RecvError> {
-    let is_swept = apply.store().is_swept();
+fn next_job(
+    applier: &Mutex<Applier>,
+    jobs: &Receiver<ApplyJob<Callers>>,
+) -> Result<ApplyJob<Callers>, RecvError> {
+    let is_swept = locked(applier).apply.store().is_swept();
     if !is_swept && let Ok(job) = jobs.recv_timeout(IDLE_AFTER) {
         return Ok(job);
     }
     loop {
         match jobs.try_recv() {
             Ok(job) => return Ok(job),
-            Err(_) if !is_swept && apply.sweep() => {}
+            Err(_) if !is_swept && locked(applier).apply.sweep() => {}
             Err(_) => return jobs.recv(),
         }
     }
@@ -107,22 +127,21 @@ fn count_batch(changes: &[StateRecord], took: Duration, metrics: &Metrics) {
 }
 
 /// Gives the retention of history its clock, and reports when history is cut short.
-struct HistoryWatch<'a> {
-    metrics: &'a Metrics,
+struct HistoryWatch {
     last_entry_at: Instant,
     logged_at: Option<Instant>,
 }
 
-impl<'a> HistoryWatch<'a> {
+impl HistoryWatch {
     /// A busy node cuts every few seconds.
     const LOG_INTERVAL: Duration = Duration::from_mins(10);
 
-    fn new(metrics: &'a Metrics) -> Self {
+    fn new(metrics: &Metrics) -> Self {
         // An alert on the increase of a counter misses its first count unless the series starts at zero.
         for cause in HistoryCut::ALL {
             metrics.kv_history_cuts_total.with_label_values(&[cause.name()]);
         }
-        Self { metrics, last_entry_at: Instant::now(), logged_at: None }
+        Self { last_entry_at: Instant::now(), logged_at: None }
     }
 
     fn before_batch(&mut self, apply: &mut Apply, now: Instant, has_entries: bool, room: &SharedRoom) {
@@ -132,9 +151,9 @@ impl<'a> HistoryWatch<'a> {
         apply.observe(now - self.last_entry_at, room.rejects_growth());
     }
 
-    fn after_batch(&mut self, apply: &mut Apply, now: Instant) {
+    fn after_batch(&mut self, apply: &mut Apply, now: Instant, metrics: &Metrics) {
         for cause in apply.take_history_cuts().into_iter().map(HistoryCut::name) {
-            self.metrics.kv_history_cuts_total.with_label_values(&[cause]).inc();
+            metrics.kv_history_cuts_total.with_label_values(&[cause]).inc();
             if self.logged_at.is_none_or(|at| now - at >= Self::LOG_INTERVAL) {
                 self.logged_at = Some(now);
                 let revision = apply.store().compact_revision().0;
@@ -174,40 +193,58 @@ fn apply_patiently(
     Ok(true)
 }
 
-/// Runs until the core drops the queue, or until an entry cannot be applied.
-pub(super) fn run(
-    mut apply: Apply,
-    queues: ApplyQueues,
-    stop: &crossbeam_channel::Receiver<()>,
-    send_snapshot: &SendSnapshot,
-    metrics: &Metrics,
-    beat: &Beat,
-) -> Result<(), ReplicaFailure> {
-    let (mut is_full, mut access_index) = ([false; 2], apply.store().access_index());
-    show(&apply.store(), metrics, &mut is_full);
-    let ApplyQueues { jobs, done, mut changes, revision, stamps, room } = queues;
-    stamps.note(stamp(&apply));
-    let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
-    let meter = MutexMeter::new(metrics, "store");
-    let mut history = HistoryWatch::new(metrics);
-    let timer = &room.timers[Stage::Apply];
-    while let Ok(job) = next_job(&mut apply, &jobs) {
-        let started = Instant::now();
-        let has_entries = job.inputs.iter().any(|input| matches!(input, ApplyInput::Entries(_)));
-        history.before_batch(&mut apply, started, has_entries, &room);
-        let loads = job.inputs.iter().any(|input| matches!(input, ApplyInput::Install { .. }));
-        // The disk and the size of a snapshot decide how long it loads. A restart would not help.
-        if loads {
-            beat.waits();
-        } else {
-            beat.works(started);
-        }
-        let (mut out, is_tick) = (BatchOutput::default(), job.inputs.is_empty());
-        let held = (!loads).then(|| meter.hold(()));
-        let applied =
-            timer.time(|| apply_patiently(&mut apply, job.inputs, &mut out, (stop, beat)), |_| has_entries);
-        if !applied.map_err(ApplyError::into_cause::<ReplicaFailure>)? {
-            return Ok(());
+fn thread_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+fn loads_snapshot(job: &ApplyJob<Callers>) -> bool {
+    job.inputs.iter().any(|input| matches!(input, ApplyInput::Install { .. }))
+}
+
+impl Applier {
+    pub(super) fn new(apply: Apply, outlets: ApplyOutlets, metrics: &Metrics) -> Self {
+        let (mut is_full, access_index) = ([false; 2], apply.store().access_index());
+        show(&apply.store(), metrics, &mut is_full);
+        outlets.stamps.note(stamp(&apply));
+        let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
+        let (history, meter) = (HistoryWatch::new(metrics), MutexMeter::new(metrics, "store"));
+        Self { apply, outlets, metrics: metrics.clone(), history, is_full, access_index, waiting, meter }
+    }
+
+    /// Returns whether [`Applier::do_light`] would finish `job` without waiting for anything.
+    pub(super) fn is_free_for(&self, job: &ApplyJob<Callers>) -> bool {
+        job.cuts.is_empty()
+            && is_light(&job.inputs)
+            && self.outlets.changes.has_room()
+            && self.apply.is_at_rest()
+    }
+
+    pub(super) fn do_light(&mut self, mut job: ApplyJob<Callers>) -> Completion {
+        let mut out = BatchOutput::default();
+        let applied = self
+            .execute(&mut job, &mut out, |apply, inputs, out| apply.apply_batch(inputs, out).map(|()| true));
+        applied.expect("a light entry has been decoded, and reads no value");
+        let done = self.respond(job, &mut out);
+        // If the checkpoint's thread has ended, it has told why.
+        self.pass_on(out);
+        done
+    }
+
+    /// Changes the state by `apply_all`, and measures that. Returns false if the replica stops first.
+    fn execute(
+        &mut self,
+        job: &mut ApplyJob<Callers>,
+        out: &mut BatchOutput,
+        apply_all: impl FnOnce(&mut Apply, Vec<ApplyInput>, &mut BatchOutput) -> Result<bool, ApplyError>,
+    ) -> Result<bool, ApplyError> {
+        let Self { apply, outlets: ApplyOutlets { stamps, room, .. }, metrics, history, .. } = self;
+        let (started, loads, inputs) = (Instant::now(), loads_snapshot(job), std::mem::take(&mut job.inputs));
+        let has_entries = inputs.iter().any(|input| matches!(input, ApplyInput::Entries(_)));
+        let is_tick = inputs.is_empty();
+        history.before_batch(apply, started, has_entries, room);
+        let held = (!loads).then(|| self.meter.hold(()));
+        if !room.timers[Stage::Apply].time(|| apply_all(apply, inputs, out), |_| has_entries)? {
+            return Ok(false);
         }
         drop(held);
         if loads {
@@ -216,35 +253,78 @@ pub(super) fn run(
         if !is_tick {
             count_batch(&out.changes, started.elapsed(), metrics);
         }
-        history.after_batch(&mut apply, started);
-        show(&apply.store(), metrics, &mut is_full);
-        stamps.note(stamp(&apply));
+        history.after_batch(apply, started, metrics);
+        show(&apply.store(), metrics, &mut self.is_full);
+        stamps.note(stamp(apply));
+        Ok(true)
+    }
+
+    /// Responds to all who wait for the job, and returns what the core is told.
+    fn respond(&self, mut job: ApplyJob<Callers>, out: &mut BatchOutput) -> Completion {
+        for (id, took) in out.costs.drain(..) {
+            let writer = job.writers.iter_mut().find(|(waits_for, _)| *waits_for == id);
+            if let Some(charge) = writer.and_then(|(_, reply)| reply.payer.take()) {
+                charge(took);
+            }
+        }
         for (reply, answer) in out.answer(job.writers) {
             reply.respond(Ok(answer));
         }
-        let outcome = apply.is_current().then_some(()).ok_or(Refusal::not_applied(RefusalReason::NoLeader));
+        let outcome =
+            self.apply.is_current().then_some(()).ok_or(Refusal::not_applied(RefusalReason::NoLeader));
         for reply in job.readers {
             let _ = reply.send(outcome);
         }
         for reply in job.cuts {
-            let _ = reply.send(outcome.map(|()| apply.cut()));
+            let _ = reply.send(outcome.map(|()| self.apply.cut()));
         }
-        if done.send(apply.report_batch(&mut out)).is_err() {
-            return Ok(());
-        }
+        self.apply.report_batch(out)
+    }
+
+    /// Tells the watchers and the checkpoint. Returns false once the checkpoint's thread has ended.
+    fn pass_on(&mut self, out: BatchOutput) -> bool {
+        let ApplyOutlets { changes, revision, room, send_snapshot, .. } = &mut self.outlets;
         out.cuts.into_iter().for_each(|cut| send_snapshot(cut));
-        let change = apply.batch_changes(out.changes, out.installed);
+        let change = self.apply.batch_changes(out.changes, out.installed);
         // Watches are checked again when access changes.
-        let wakes =
-            std::mem::replace(&mut access_index, apply.store().access_index()) != access_index || loads;
+        let access_index = self.apply.store().access_index();
+        let wakes = std::mem::replace(&mut self.access_index, access_index) != access_index || out.installed;
         revision
             .send_if_modified(|last| std::mem::replace(last, change.checkpoint.revision) != *last || wakes);
+        let is_taken = room.timers[Stage::Apply].time(|| changes.send(change), |_| false);
+        self.waiting.set(i64::try_from(changes.len()).unwrap_or(i64::MAX));
+        is_taken
+    }
+}
+
+/// Runs until the core drops the queue, or until an entry cannot be applied.
+pub(super) fn run(
+    applier: &Mutex<Applier>,
+    jobs: &Receiver<ApplyJob<Callers>>,
+    done: &CoreSender<Completion>,
+    stop: &crossbeam_channel::Receiver<()>,
+    beat: &Beat,
+) -> Result<(), ReplicaFailure> {
+    while let Ok(mut job) = next_job(applier, jobs) {
+        // The disk and the size of a snapshot decide how long it loads. A restart would not help.
+        if !loads_snapshot(&job) {
+            beat.works(Instant::now());
+        }
+        let mut applier = locked(applier);
+        let mut out = BatchOutput { stopwatch: Some(thread_time), ..BatchOutput::default() };
+        let outcome = applier.execute(&mut job, &mut out, |apply, inputs, out| {
+            apply_patiently(apply, inputs, out, (stop, beat))
+        });
+        if !outcome.map_err(ApplyError::into_cause::<ReplicaFailure>)?
+            || done.send(applier.respond(job, &mut out)).is_err()
+        {
+            break;
+        }
         // The checkpoint may be waiting for the disk.
         beat.waits();
-        if !timer.time(|| changes.send(change), |_| false) {
-            return Ok(());
+        if !applier.pass_on(out) {
+            break;
         }
-        waiting.set(i64::try_from(changes.len()).unwrap_or(i64::MAX));
     }
     Ok(())
 }

@@ -109,6 +109,11 @@ impl ChangesIn {
         true
     }
 
+    /// Returns whether a light batch would be taken at once.
+    pub(super) fn has_room(&self) -> bool {
+        !self.changes.is_full() && self.waiting.load(Ordering::Relaxed) <= QUEUE_BYTES_MAX / 2
+    }
+
     fn wake(&mut self) {
         self.bytes = 0;
         // If it was woken already, that is enough.

@@ -4,14 +4,16 @@
 //! turns on three nodes. A thread that finds the core busy uses the queue, which wakes the core's thread. So no thread but
 //! that one ever waits for the lock, and nothing stays in a queue unnoticed.
 
+use std::iter::{empty, once};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bounded};
 
+use super::apply_thread::Applier;
 use super::messages::{Callers, Completion, Deliveries, FromPeer, LogJob, Receipt, Request};
 use super::observe::Observer;
 use super::room::SharedRoom;
@@ -208,12 +210,18 @@ impl<T> CoreSender<T> {
     }
 }
 
+pub(super) struct ApplyWay {
+    pub(super) queue: SyncSender<ApplyJob<Callers>>,
+    /// It ends with its thread, and so closes the queue of the checkpoint.
+    pub(super) applier: Weak<Mutex<Applier>>,
+}
+
 pub(super) struct CoreQueues {
     pub(super) done: Receiver<Completion>,
     pub(super) messages: Receiver<FromPeer>,
     pub(super) requests: Receiver<Request<Callers>>,
     pub(super) log: SyncSender<LogJob>,
-    pub(super) apply: SyncSender<ApplyJob<Callers>>,
+    pub(super) apply: ApplyWay,
     pub(super) room: SharedRoom,
 }
 
@@ -360,7 +368,7 @@ impl CoreTurns {
                 {
                     last.receipt = Some(Receipt(Arc::clone(&self.deliveries)));
                 }
-                let _ = self.queues.apply.try_send(job);
+                self.apply(job);
             }
             Task::DropSnapshot(staged) => (self.drop_snapshot)(staged),
             Task::AnswerRead(reply, result) => drop(reply.send(result)),
@@ -369,6 +377,19 @@ impl CoreTurns {
                 reply.respond(Err(refusal));
             }
         }
+    }
+
+    fn apply(&mut self, job: ApplyJob<Callers>) {
+        // It must not overtake an earlier job. And on a machine so busy that messages are late, turns must stay as short as they can.
+        if self.dispatcher.jobs().1 == 1
+            && !self.are_messages_slow()
+            && let Some(applier) = self.queues.apply.applier.upgrade()
+            && let Ok(mut applier) = applier.try_lock()
+            && applier.is_free_for(&job)
+        {
+            return self.dispatcher.take(clock::now, once(applier.do_light(job)), empty(), empty());
+        }
+        let _ = self.queues.apply.queue.try_send(job);
     }
 
     fn publish(&mut self) {

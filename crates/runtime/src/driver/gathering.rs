@@ -3,11 +3,12 @@
 //! A round of replication or of read confirmation costs about as much CPU time for one request as for a hundred. If the
 //! first request of a burst started a round at once, that round would interrupt the thread that reads the others. So the
 //! first request lets the runtime's other tasks run for as long as they add more. No timer is involved: a single request
-//! waits for nothing.
+//! waits for nothing. Even that yield wakes another worker, so it is left out while requests come one at a time.
 //!
 //! While writes wait for admission, requests are not held back. Each response then brings a new request, so the burst would
 //! never end, and a light tenant's write would wait here, where it cannot overtake.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crossbeam_channel::TrySendError;
@@ -20,11 +21,17 @@ use crate::raft::{Refusal, RefusalReason};
 /// With this many, the core begins while the runtime reads further requests.
 const REQUESTS_MAX: usize = 128;
 
+/// After this many requests in a row that met no other, the next one is taken to be alone, too.
+const ALONE_MIN: usize = 4;
+
 /// The way of requests to the core.
 pub(super) struct Gathering {
     core: CoreSender<Request<Callers>>,
     waiting: Mutex<Vec<Request<Callers>>>,
     meter: MutexMeter,
+    /// Each caller holds a clone until it has its response.
+    in_flight: Arc<()>,
+    alone_in_a_row: AtomicUsize,
     /// Counts the writes for which the core's queue had no room.
     overloaded: IntCounter,
 }
@@ -32,22 +39,35 @@ pub(super) struct Gathering {
 impl Gathering {
     pub(super) fn new(core: CoreSender<Request<Callers>>, metrics: &Metrics) -> Self {
         let overloaded = metrics.raft_proposals_failed_total.with_label_values(&["overloaded"]);
-        Self { core, waiting: Mutex::default(), meter: MutexMeter::new(metrics, "batcher"), overloaded }
+        Self {
+            core,
+            waiting: Mutex::default(),
+            meter: MutexMeter::new(metrics, "batcher"),
+            in_flight: Arc::default(),
+            alone_in_a_row: 0.into(),
+            overloaded,
+        }
     }
 
-    /// Adds a write or a read. If the core cannot take it, its reply says so.
-    pub(super) fn add(self: &Arc<Self>, request: Request<Callers>) {
+    /// Adds a write or a read. If the core cannot take it, its reply says so. The caller holds the result while it waits.
+    pub(super) fn add(self: &Arc<Self>, request: Request<Callers>) -> Arc<()> {
+        let in_flight = Arc::clone(&self.in_flight);
         let count = {
             let mut waiting = self.waiting();
             waiting.push(request);
             waiting.len()
         };
-        if count >= REQUESTS_MAX {
+        let is_alone = count == 1 && Arc::strong_count(&in_flight) == 2;
+        let in_a_row =
+            if is_alone { self.alone_in_a_row.load(Ordering::Relaxed).saturating_add(1) } else { 0 };
+        self.alone_in_a_row.store(in_a_row, Ordering::Relaxed);
+        if count >= REQUESTS_MAX || in_a_row > ALONE_MIN {
             self.send_waiting();
         } else if count == 1 {
             // A task of its own: the other requests must not depend on whether anybody polls the first one.
             tokio::spawn(Arc::clone(self).gather());
         }
+        in_flight
     }
 
     async fn gather(self: Arc<Self>) {
@@ -117,6 +137,23 @@ mod tests {
             }
             assert_eq!(requests.try_iter().count(), count);
         }
+    }
+
+    #[tokio::test]
+    async fn requests_leave_at_once_while_they_come_one_at_a_time() {
+        let (requests_in, requests) = crossbeam_channel::unbounded();
+        let gathering = Arc::new(Gathering::new(SharedCore::default().sender(requests_in), &Metrics::new()));
+        let add = || {
+            gathering.add(Request::Read { timeout: Duration::ZERO, reply: tokio::sync::oneshot::channel().0 })
+        };
+        for _ in 0..ALONE_MIN {
+            add();
+            while requests.try_recv().is_err() {
+                tokio::task::yield_now().await;
+            }
+        }
+        let _burst = [add(), add(), add()];
+        assert_eq!(requests.len(), 1);
     }
 
     #[tokio::test]

@@ -171,7 +171,7 @@ impl Handle {
     /// The reason; returns within `timeout` and half a second.
     pub async fn read_barrier(&self, timeout: Duration) -> Result<(), Refusal> {
         let (reply, answer) = oneshot::channel();
-        self.gathering.add(Request::Read { timeout, reply });
+        let _in_flight = self.gathering.add(Request::Read { timeout, reply });
         await_answer(answer, timeout).await
     }
 

@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use crossbeam_channel::{Sender, bounded};
+use crossbeam_channel::{Receiver, Sender, bounded};
 use tokio::sync::watch;
 
-use super::apply_thread::{self, ApplyQueues};
-use super::core_thread::{self, CoreQueues, CoreTurns, SharedCore};
+use super::apply_thread::{self, Applier, ApplyOutlets};
+use super::core_thread::{self, ApplyWay, CoreQueues, CoreSender, CoreTurns, SharedCore};
 use super::handle::ReplicaFeeds;
 use super::repair_thread::{Caretaker, locked};
 use super::samples::Samples;
@@ -121,6 +121,20 @@ fn take_care<F: Files, S: CheckpointStore>(
     Ok((keeper, lives))
 }
 
+fn start_apply(
+    threads: &mut Threads,
+    applier: Applier,
+    credits: Credits,
+    done: CoreSender<messages::Completion>,
+    stop: &Receiver<()>,
+) -> std::io::Result<ApplyWay> {
+    let ((queue, jobs), applier, stop) =
+        (sync_channel(credits.apply + 1), Arc::new(Mutex::new(applier)), stop.clone());
+    let way = ApplyWay { queue, applier: Arc::downgrade(&applier) };
+    threads.spawn("apply", move |beat| apply_thread::run(&applier, &jobs, &done, &stop, beat))?;
+    Ok(way)
+}
+
 /// Makes the queues, has `connect` give them to clients and peers, and starts the threads.
 pub(crate) fn launch<F: Files, S: CheckpointStore>(
     replica: RecoveredReplica<F, S>,
@@ -137,7 +151,6 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let (done_in, done) = bounded(2 * (credits.log + credits.apply));
     // A receiver of the standard library sleeps at once. One of crossbeam spins and yields first, after each job.
     let (log_jobs_in, log_jobs) = sync_channel(credits.log + 1);
-    let (apply_jobs_in, apply_jobs) = sync_channel(credits.apply + 1);
     let (changes_in, changes) = checkpoint::queue(CHECKPOINT_QUEUE);
     let (segments_in, segments) = bounded(2);
 
@@ -179,12 +192,9 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     })?;
     let waiting = metrics.queue_length.with_label_values(&["segments"]);
     threads.spawn("segments", move |_| segments_thread::run(&segments, &waiting))?;
-    threads.spawn("apply", {
-        let (metrics, done, stop) = (metrics.clone(), shared.sender(done_in.clone()), keeper.stop.clone());
-        let queues =
-            ApplyQueues { jobs: apply_jobs, done, changes: changes_in, revision, stamps, room: room.clone() };
-        move |beat| apply_thread::run(apply, queues, &stop, &send_snapshot, &metrics, beat)
-    })?;
+    let outlets = ApplyOutlets { changes: changes_in, revision, stamps, room: room.clone(), send_snapshot };
+    let applier = Applier::new(apply, outlets, &metrics);
+    let to_apply = start_apply(&mut threads, applier, credits, shared.sender(done_in.clone()), &keeper.stop)?;
     threads.spawn("log", {
         let (send, done) = (Arc::clone(&send), shared.sender(done_in));
         move |beat| {
@@ -194,7 +204,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
         }
     })?;
     threads.spawn("core", {
-        let queues = CoreQueues { done, messages, requests, log: log_jobs_in, apply: apply_jobs_in, room };
+        let queues = CoreQueues { done, messages, requests, log: log_jobs_in, apply: to_apply, room };
         let observer = observe::Observer::new(node_id, metrics.clone(), on_configuration, events);
         let drop_snapshot = snapshots::dropper(shelf);
         move |beat| {

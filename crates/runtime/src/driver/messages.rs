@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use crossbeam_channel::Sender;
 use tokio::sync::oneshot;
@@ -31,19 +32,24 @@ impl Waiters for Callers {
     }
 }
 
+/// Takes the CPU time that applying an entry has cost this member.
+pub(super) type ApplyPayer = Box<dyn FnOnce(Duration) + Send>;
+
 /// Who waits for a write.
 pub(super) struct WriteReply {
     source: WriteSource,
     sender: oneshot::Sender<WriteResponse>,
     /// Travels with the response.
     pub(super) receipt: Option<Receipt>,
+    /// Is told the CPU time of a costly entry, even if the caller has gone.
+    pub(super) payer: Option<ApplyPayer>,
 }
 
 pub(super) type WriteResponse = Result<(SubmitResult, Option<Receipt>), Refusal>;
 
 impl WriteReply {
     pub(super) fn new(source: WriteSource, sender: oneshot::Sender<WriteResponse>) -> Self {
-        Self { source, sender, receipt: None }
+        Self { source, sender, receipt: None, payer: None }
     }
 
     /// Responds, unless the caller has gone.

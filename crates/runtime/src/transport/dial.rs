@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 use super::convert::GRPC_BYTES_MAX;
+use super::link_task::{LinkExecutor, LinkTask};
 use super::log_limit::LogLimit;
 use super::outbox::Outbox;
 use super::peers::PeersContext;
@@ -203,6 +204,16 @@ pub(super) async fn connect(
     attempt: usize,
     settings: &TransportSettings,
 ) -> Result<(PeerClient<Channel>, String), DialError> {
+    connect_through(None, name, resolver, attempt, settings).await
+}
+
+async fn connect_through(
+    executor: Option<&LinkExecutor>,
+    name: &str,
+    resolver: &Resolver,
+    attempt: usize,
+    settings: &TransportSettings,
+) -> Result<(PeerClient<Channel>, String), DialError> {
     let mut addresses = resolver(name);
     if !addresses.is_empty() {
         let first = attempt % addresses.len();
@@ -210,7 +221,7 @@ pub(super) async fn connect(
     }
     let mut error = DialError::NoAddress(name.to_owned());
     for address in addresses {
-        match connect_at(name, &address, settings).await {
+        match connect_at(executor, name, &address, settings).await {
             Ok(client) => return Ok((client, address)),
             Err(failed) => error = error.or_less_clear(failed),
         }
@@ -219,11 +230,12 @@ pub(super) async fn connect(
 }
 
 async fn connect_at(
+    executor: Option<&LinkExecutor>,
     name: &str,
     address: &str,
     settings: &TransportSettings,
 ) -> Result<PeerClient<Channel>, DialError> {
-    let channel = timeout(settings.connect_timeout, connect_to(name, address, settings))
+    let channel = timeout(settings.connect_timeout, connect_to(executor, name, address, settings))
         .await
         .map_err(|_| DialError::Timeout(address.to_owned()))??;
     let client = PeerClient::new(channel)
@@ -232,9 +244,14 @@ async fn connect_at(
     Ok(client)
 }
 
-async fn connect_to(name: &str, address: &str, settings: &TransportSettings) -> Result<Channel, DialError> {
+async fn connect_to(
+    executor: Option<&LinkExecutor>,
+    name: &str,
+    address: &str,
+    settings: &TransportSettings,
+) -> Result<Channel, DialError> {
     if let Some(path) = address.strip_prefix(UNIX_PREFIX) {
-        let endpoint = configure(Endpoint::from_static("http://localhost"), settings);
+        let endpoint = configure(Endpoint::from_static("http://localhost"), executor, settings);
         let connected = channel::open(endpoint, dial_unix(name, path, settings)).await;
         return connected.map_err(|source| DialError::Connect { address: address.to_owned(), source });
     }
@@ -245,7 +262,11 @@ async fn connect_to(name: &str, address: &str, settings: &TransportSettings) -> 
     for socket in found {
         let connected = match Endpoint::from_shared(format!("http://{socket}")) {
             Ok(endpoint) => {
-                channel::open(configure(endpoint, settings), dial_tcp(name, address, socket, settings)).await
+                channel::open(
+                    configure(endpoint, executor, settings),
+                    dial_tcp(name, address, socket, settings),
+                )
+                .await
             }
             Err(source) => Err(source),
         };
@@ -294,7 +315,14 @@ fn dial_tcp(name: &str, address: &str, socket: SocketAddr, settings: &TransportS
     })
 }
 
-fn configure(endpoint: Endpoint, settings: &TransportSettings) -> Endpoint {
+fn configure(
+    mut endpoint: Endpoint,
+    executor: Option<&LinkExecutor>,
+    settings: &TransportSettings,
+) -> Endpoint {
+    if let Some(executor) = executor {
+        endpoint = endpoint.executor(executor.clone());
+    }
     endpoint
         .connect_timeout(settings.connect_timeout)
         .initial_stream_window_size(settings.window_bytes)
@@ -448,7 +476,7 @@ async fn report_if_gone(context: Arc<PeersContext>, id: NodeId, name: String, ad
     let looking = async {
         for pause in [1, 4, 16, 64].map(Duration::from_millis) {
             tokio::time::sleep(pause).await;
-            let connected = connect_at(&name, &address, settings).await;
+            let connected = connect_at(None, &name, &address, settings).await;
             if connected.is_err_and(|error| error.silence().cause == Some(SilenceCause::Refused)) {
                 report(id, PeerNews::Refused);
             }
@@ -491,7 +519,10 @@ async fn introduce(
     attempt: usize,
 ) -> Result<(PeerClient<Channel>, proto::Frame, String), DialError> {
     let PeersContext { local, cluster_id, resolver, settings, directory, .. } = &*target.context;
-    let (mut client, address) = connect(&target.name, resolver, attempt, settings).await?;
+    let (executor, task) = LinkTask::spawn();
+    target.outbox.set_task(task);
+    let (mut client, address) =
+        connect_through(Some(&executor), &target.name, resolver, attempt, settings).await?;
     let route = proto::Route::new(*cluster_id, local.node_id, target.id);
     let introduction = directory.with_own_urls(introduction(local, settings.feature_level));
     let hello =

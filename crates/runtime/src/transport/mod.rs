@@ -21,6 +21,7 @@ mod elsewhere;
 pub mod fuzzing;
 mod hello;
 mod incoming;
+mod link_task;
 mod log_limit;
 mod outbox;
 mod peers;

@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use tokio_stream::Stream;
 
 use super::convert::{self, ENTRY_BYTES_MAX, GRPC_BYTES_MAX, ITEMS_MAX};
+use super::link_task::LinkTask;
 use super::proto;
 use crate::kv::internal::proposed_bytes;
 use crate::metrics::{IntCounter, IntGauge};
@@ -17,6 +18,8 @@ use crate::types::ProposalId;
 
 /// A frame is closed when it holds this many bytes; a larger message goes alone.
 const FRAME_BYTES: usize = 1 << 20;
+/// Up to this size, the sender of a message writes it to an idle connection itself.
+const DIRECT_BYTES_MAX: usize = 2 << 10;
 /// Messages in one frame.
 pub(super) const FRAME_MESSAGES_MAX: usize = 4096;
 /// Left for the frame's own fields, in bytes.
@@ -58,6 +61,10 @@ struct OutboxQueue {
     /// The latest one that was not sent yet. It also waits for the next stream.
     bulletin: Option<Bytes>,
     waker: Option<Waker>,
+    /// It polls the stream.
+    task: Weak<LinkTask>,
+    /// Of the message before. The connection may still be writing a large one.
+    last_size: usize,
 }
 
 impl Outbox {
@@ -109,11 +116,20 @@ impl Outbox {
         state.messages.extend(parts.iter_mut().filter_map(|(message, size)| Some((message.take()?, *size))));
         self.length.set(to_gauge(state.messages.len()));
         let waker = state.waker.take();
+        let is_small = std::mem::replace(&mut state.last_size, size).max(size) <= DIRECT_BYTES_MAX;
+        let task = state.task.upgrade().filter(|_| is_small);
         drop(state);
-        if let Some(waker) = waker {
-            waker.wake();
+        match (waker, task) {
+            (Some(waker), Some(task)) => task.wake_here(waker),
+            (Some(waker), None) => waker.wake(),
+            (None, _) => {}
         }
         Ok(())
+    }
+
+    /// Names the task that will poll the next stream.
+    pub(super) fn set_task(&self, task: Weak<LinkTask>) {
+        self.lock().task = task;
     }
 
     /// Sends `bulletin` ahead of the messages that wait.

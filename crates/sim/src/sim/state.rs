@@ -403,6 +403,7 @@ impl CheckpointStore for SimState {
             StateRecord::Owner(owner) => owner.index <= applied.index,
             StateRecord::Outcome(outcome) => outcome.index <= applied.index,
             StateRecord::Access(access) => access.index() <= applied.index,
+            StateRecord::AccessDelta(delta) => delta.index <= applied.index,
         };
         for record in records.iter().filter(|record| !is_late(record)) {
             let stored = store(&mut self.values, record)?;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -59,6 +60,9 @@ pub enum AccessChange {
     /// Copy a revision of the source that is too large otherwise.
     #[doc(hidden)]
     FollowAbridged(Box<AbridgedRevision>),
+    /// Revoke each lease without keys whose time to live is at least this many seconds. Only a store can apply it.
+    #[doc(hidden)]
+    RevokeEmptyLeases(u64),
 }
 
 /// Users, roles and quotas that are managed as one document. They replace others of the same names.
@@ -94,7 +98,9 @@ impl Access {
         if !next.change(change)? {
             next.revision = self.revision;
         }
-        next.check_quotas()?;
+        if !Arc::ptr_eq(&next.quotas, &self.quotas) {
+            next.check_quotas()?;
+        }
         Ok(next)
     }
 
@@ -124,30 +130,23 @@ impl Access {
             AccessChange::AddUser(name, hash) => self.add_user(name, hash.clone())?,
             AccessChange::DeleteUser(name) => {
                 self.protect_root(name == ROOT)?;
-                self.user_mut(name)?;
+                self.changeable_user(name)?;
                 self.users.remove(name);
             }
             AccessChange::SetPassword(name, hash) => {
-                let revision = self.revision;
-                let user = self.user_mut(name)?;
+                let mut user = User { password_at: self.revision, ..self.changeable_user(name)? };
                 *user.password_hash.as_mut().ok_or(AccessError::Passwordless)? = hash.clone();
-                user.password_at = revision;
+                self.users.set(name, user);
             }
-            AccessChange::GrantRole(name, role) => {
-                let exists = role == ROOT || self.roles.contains_key(role);
-                let user = self.user_mut(name)?;
-                return if exists {
-                    Ok(user.roles.insert(role.clone()))
-                } else {
-                    Err(AccessError::RoleNotFound)
-                };
-            }
+            AccessChange::GrantRole(name, role) => return self.grant_role(name, role),
             AccessChange::RevokeRole(name, role) => {
                 self.protect_root(name == ROOT && role == ROOT)?;
-                self.user_mut(name)?.roles.take(role).ok_or(AccessError::RoleNotGranted)?;
+                let mut user = self.changeable_user(name)?;
+                user.roles.take(role).ok_or(AccessError::RoleNotGranted)?;
+                self.users.set(name, user);
             }
             AccessChange::AddRole(name) if name.is_empty() => return Err(AccessError::EmptyRoleName),
-            AccessChange::AddRole(name) if self.roles.contains_key(name) => {
+            AccessChange::AddRole(name) if self.roles.get(name).is_some() => {
                 return Err(AccessError::RoleExists);
             }
             AccessChange::AddRole(name) => self.set_role(name, Vec::new()),
@@ -164,18 +163,24 @@ impl Access {
                 return Err(AccessError::Declared);
             }
             AccessChange::SetQuota(name, quota) => {
-                self.quotas.insert(name.clone(), quota.clone());
+                Arc::make_mut(&mut self.quotas).insert(name.clone(), quota.clone());
                 return Ok(false);
             }
             AccessChange::DeleteQuota(name) => {
-                return self.quotas.remove(name).map(|_| false).ok_or(AccessError::QuotaNotFound);
+                return Arc::make_mut(&mut self.quotas)
+                    .remove(name)
+                    .map(|_| false)
+                    .ok_or(AccessError::QuotaNotFound);
             }
             AccessChange::Declare(declaration) => return self.declare(declaration),
             AccessChange::TrustSigner(key) => {
                 self.trust(key);
                 return Ok(false);
             }
-            AccessChange::SetMemoryQuota(_) | AccessChange::Follow(_) | AccessChange::FollowAbridged(_) => {
+            AccessChange::SetMemoryQuota(_)
+            | AccessChange::Follow(_)
+            | AccessChange::FollowAbridged(_)
+            | AccessChange::RevokeEmptyLeases(_) => {
                 return Ok(false);
             }
             AccessChange::RaiseAlarm(member) => return Ok(self.set_alarm(*member, true)),
@@ -221,15 +226,30 @@ impl Access {
         if name.is_empty() {
             return Err(AccessError::EmptyUserName);
         }
+        if self.users.get(name).is_some() {
+            return Err(AccessError::UserExists);
+        }
         let user =
             User { password_hash, roles: BTreeSet::new(), password_at: self.revision, is_declared: false };
-        self.users.insert(name.to_owned(), user).map_or(Ok(()), |_| Err(AccessError::UserExists))
+        self.users.set(name, user);
+        Ok(())
     }
 
-    /// A user that the API may change.
-    fn user_mut(&mut self, name: &str) -> Result<&mut User, AccessError> {
-        let user = self.users.get_mut(name).ok_or(AccessError::UserNotFound)?;
-        if user.is_declared { Err(AccessError::Declared) } else { Ok(user) }
+    /// Returns whether the user did not hold it yet.
+    fn grant_role(&mut self, name: &str, role: &str) -> Result<bool, AccessError> {
+        let mut user = self.changeable_user(name)?;
+        if role != ROOT && self.roles.get(role).is_none() {
+            return Err(AccessError::RoleNotFound);
+        }
+        let is_new = user.roles.insert(role.to_owned());
+        self.users.set(name, user);
+        Ok(is_new)
+    }
+
+    /// A copy of a user that the API may change.
+    fn changeable_user(&self, name: &str) -> Result<User, AccessError> {
+        let user = self.users.get(name).ok_or(AccessError::UserNotFound)?;
+        if user.is_declared { Err(AccessError::Declared) } else { Ok(user.clone()) }
     }
 
     /// The permissions of a role that the API may change.
@@ -239,13 +259,17 @@ impl Access {
     }
 
     fn set_role(&mut self, name: &str, permissions: Vec<Permission>) {
-        self.roles.insert(name.to_owned(), Role::new(permissions, false));
+        self.roles.set(name, Role::new(permissions, false));
     }
 
     fn delete_role(&mut self, name: &str) {
         self.roles.remove(name);
-        for user in self.users.values_mut().filter(|user| !user.is_declared) {
+        for (holder, user) in
+            self.users.clone().iter().filter(|(_, user)| !user.is_declared && user.roles.contains(name))
+        {
+            let mut user = user.clone();
             user.roles.remove(name);
+            self.users.set(holder, user);
         }
     }
 
@@ -286,21 +310,28 @@ impl Access {
         declaration.check()?;
         let Declaration { is_enabled, users, roles, quotas } = declaration;
         let (users_before, roles_before) = (self.users.clone(), self.roles.clone());
-        self.users.retain(|_, user| !user.is_declared);
-        for (name, role) in &roles_before {
+        for (name, _) in
+            users_before.iter().filter(|(name, user)| user.is_declared && !users.contains_key(*name))
+        {
+            self.users.remove(name);
+        }
+        for (name, role) in roles_before.iter() {
             if role.is_declared() && !roles.contains_key(name) {
                 self.delete_role(name);
             }
         }
-        self.roles.extend(roles.iter().map(|(name, given)| (name.clone(), Role::new(given.clone(), true))));
+        for (name, given) in roles {
+            self.roles.set(name, Role::new(given.clone(), true));
+        }
         for (name, DeclaredUser { password_hash, roles }) in users.clone() {
             let unchanged = users_before.get(&name).filter(|user| user.password_hash == password_hash);
             let password_at = unchanged.map_or(self.revision, |user| user.password_at);
-            self.users.insert(name, User { password_hash, roles, password_at, is_declared: true });
+            self.users.set(&name, User { password_hash, roles, password_at, is_declared: true });
         }
-        self.quotas.retain(|name, _| !self.declared_quotas.contains(name));
-        self.quotas.extend(quotas.clone());
-        self.declared_quotas = quotas.keys().cloned().collect();
+        let all_quotas = Arc::make_mut(&mut self.quotas);
+        all_quotas.retain(|name, _| !self.declared_quotas.contains(name));
+        all_quotas.extend(quotas.clone());
+        self.declared_quotas = Arc::new(quotas.keys().cloned().collect());
         self.is_switch_declared = is_enabled.is_some();
         let disables = is_enabled.is_some_and(|on| self.switch(on));
         Ok(disables || self.users != users_before || self.roles != roles_before)
@@ -373,6 +404,7 @@ impl fmt::Display for AccessChange {
             }
             Self::Follow(change) => write!(f, "{change}"),
             Self::FollowAbridged(copy) => write!(f, "copy revision {} of the source", copy.revision()),
+            Self::RevokeEmptyLeases(seconds) => write!(f, "revoke the empty leases of {seconds} s or more"),
             Self::TrustSigner(_) => write!(f, "register a key for tokens"),
             Self::SetMemoryQuota(bytes) => write!(f, "set the memory quota to {bytes} bytes"),
             Self::RaiseAlarm(member) => write!(f, "raise the alarm NOSPACE of member {member:x}"),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::permission::CoverEnd;
-use super::{Access, AccessError, Right, User};
+use super::{Access, AccessError, Right, Role, User};
 use crate::kv::{Action, Keys, Lease, Op, Txn, View};
 use crate::types::LeaseId;
 
@@ -92,7 +92,7 @@ impl View {
             Principal::Anonymous => return Err(AccessError::NoCredentials),
             Principal::User { name, login } => (name, *login),
         };
-        let user = match (access.users.get(&**name), login) {
+        let user = match (access.users.get(name), login) {
             (Some(user), Some(login)) if login < user.password_at.max(access.disabled_at) => {
                 return Err(AccessError::InvalidToken);
             }
@@ -101,7 +101,11 @@ impl View {
             (None, None) if matches!(need, Need::Root) => return Err(AccessError::UnknownUser),
             (None, None) => return Err(AccessError::PermissionDenied),
         };
-        if user.is_root() || (Clearance { view: self, access, user }).allows(need) {
+        if user.is_root() {
+            return Ok(());
+        }
+        let merged = self.in_force.merged_role(name, user);
+        if (Clearance { view: self, access, user, merged: merged.as_deref() }).allows(need) {
             Ok(())
         } else {
             Err(AccessError::PermissionDenied)
@@ -114,6 +118,8 @@ struct Clearance<'a> {
     view: &'a View,
     access: &'a Access,
     user: &'a User,
+    /// Stands for all of its roles.
+    merged: Option<&'a Role>,
 }
 
 impl<'a> Clearance<'a> {
@@ -155,6 +161,9 @@ impl<'a> Clearance<'a> {
 
     /// How far from `key` on any one role covers the keys.
     fn cover_of(&self, right: Right, key: &[u8]) -> Option<&'a CoverEnd> {
+        if let Some(merged) = self.merged {
+            return merged.cover_of(right, key);
+        }
         let roles = self.user.roles.iter().filter_map(|name| self.access.roles.get(name));
         roles.filter_map(|role| role.cover_of(right, key)).max()
     }

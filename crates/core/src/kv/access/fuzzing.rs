@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{AccessChange, Declaration, DeclaredUser, Permission, Principal, ROOT, Rights, TenantQuota};
 use crate::kv::follow::FollowChange;
-use crate::kv::limits::HOLDINGS_LEVEL;
+use crate::kv::internal::DELTA_LEVEL;
 use crate::kv::{Action, Command, Condition, Keys, StateRecord, Store, Submission, Txn, Work};
 use crate::types::{LeaseId, LogIndex, LogTime};
 
@@ -31,7 +31,7 @@ pub fn submissions(data: &[u8]) {
     let (mut store, mut written) = (Store::default(), Vec::new());
     let earlier = examples().into_iter().take(3);
     for (index, submission) in (1..).zip(earlier.chain([submission])) {
-        let _ = store.execute(HOLDINGS_LEVEL, LogIndex(index), LogTime(index), submission, &mut written);
+        let _ = store.execute(DELTA_LEVEL, LogIndex(index), LogTime(index), submission, &mut written);
     }
     for records in [written, store.state_records().collect()] {
         let (mut again, mut bytes) = (Store::at(store.revision()), Vec::new());

@@ -3,24 +3,28 @@
 //! Nothing here verifies a credential. The member that takes a request does that, and names the [`Principal`] in the entry.
 //! Apply then checks the principal against the state at that entry, so a revocation holds for every later entry.
 
+mod by_name;
 mod change;
 mod check;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
+pub(super) mod in_force;
 mod permission;
 pub(super) mod restored;
-mod state;
-mod tenants;
+pub(super) mod state;
+pub(super) mod tenants;
 #[cfg(test)]
 mod tests;
 
+pub(super) use by_name::ByName;
 pub use change::{AccessChange, Declaration, DeclaredUser};
 pub use check::{Need, Principal, Requirement, requirements};
 pub use error::AccessError;
+pub(super) use in_force::InForce;
 pub use permission::{Permission, Right, Rights, Role};
 pub use state::{ACCESS_LEVEL, Access, ROOT, SignerKey, TenantQuota, User};
-pub(super) use state::{EmptyRows, InForce, RaisedAlarms};
-pub(super) use tenants::Growth;
+pub(super) use state::{EmptyRows, RaisedAlarms};
 pub use tenants::TenantUsage;
+pub(super) use tenants::{Growth, TenantCount};

@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Role;
-use crate::kv::AccessRecord;
+use super::{ByName, Role};
 use crate::kv::follow::FollowState;
-use crate::types::{FeatureLevel, LogIndex, Revision};
+use crate::types::{FeatureLevel, Revision};
 
 /// The feature level that access control needs.
 pub const ACCESS_LEVEL: FeatureLevel = FeatureLevel(3);
+/// From this level on, a checkpoint stores a change instead of the whole state, and one entry can revoke all empty leases.
+pub const DELTA_LEVEL: FeatureLevel = FeatureLevel(10);
 /// The name of the role that may do everything, and of the user that must hold it before authentication is enabled.
 pub const ROOT: &str = "root";
 
@@ -27,10 +29,10 @@ pub struct Access {
     pub(in crate::kv) revision: u64,
     /// The revision at which authentication was last disabled, or the cluster was restored. Earlier logins are void.
     pub(in crate::kv) disabled_at: u64,
-    pub(in crate::kv) users: BTreeMap<String, User>,
-    pub(in crate::kv) roles: BTreeMap<String, Role>,
-    pub(in crate::kv) quotas: BTreeMap<String, TenantQuota>,
-    pub(in crate::kv) declared_quotas: BTreeSet<String>,
+    pub(in crate::kv) users: ByName<User>,
+    pub(in crate::kv) roles: ByName<Role>,
+    pub(in crate::kv) quotas: Arc<BTreeMap<String, TenantQuota>>,
+    pub(in crate::kv) declared_quotas: Arc<BTreeSet<String>>,
     /// Oldest first.
     pub(in crate::kv) signers: Vec<SignerKey>,
     pub(in crate::kv) alarms: RaisedAlarms,
@@ -76,10 +78,10 @@ impl Default for Access {
             is_switch_declared: false,
             revision: 1,
             disabled_at: 0,
-            users: BTreeMap::new(),
-            roles: BTreeMap::new(),
-            quotas: BTreeMap::new(),
-            declared_quotas: BTreeSet::new(),
+            users: ByName::default(),
+            roles: ByName::default(),
+            quotas: Arc::default(),
+            declared_quotas: Arc::default(),
             signers: Vec::new(),
             alarms: RaisedAlarms::default(),
             follow: FollowState::default(),
@@ -104,13 +106,13 @@ impl Access {
     /// The users, by name.
     #[must_use]
     pub fn users(&self) -> &BTreeMap<String, User> {
-        &self.users
+        self.users.as_map()
     }
 
     /// The roles, by name. Users can hold [`ROOT`] although it is not among them.
     #[must_use]
     pub fn roles(&self) -> &BTreeMap<String, Role> {
-        &self.roles
+        self.roles.as_map()
     }
 
     /// The tenant quotas, by name.
@@ -169,29 +171,5 @@ impl User {
 impl fmt::Debug for User {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("User").field("roles", &self.roles).finish_non_exhaustive()
-    }
-}
-
-/// The [`Access`] of a store, with what is derived from it.
-#[derive(Debug, Default)]
-pub(in crate::kv) struct InForce {
-    pub(in crate::kv) access: Access,
-    /// Its record; `None` until it is changed for the first time, so that earlier states keep their digests.
-    pub(in crate::kv) record: Option<AccessRecord>,
-    pub(in crate::kv) digest: u64,
-    /// The quotas with their names, by prefix.
-    pub(super) tenants: Vec<(String, TenantQuota)>,
-}
-
-impl InForce {
-    pub(super) fn new(access: Access, record: AccessRecord) -> Self {
-        let mut tenants: Vec<_> = access.quotas.clone().into_iter().collect();
-        tenants.sort_by(|a, b| a.1.prefix.cmp(&b.1.prefix));
-        Self { digest: record.digest(), access, record: Some(record), tenants }
-    }
-
-    /// The entry that last changed it; 0 if none has.
-    pub(in crate::kv) fn index(&self) -> LogIndex {
-        self.record.as_ref().map_or(LogIndex(0), AccessRecord::index)
     }
 }

@@ -1,10 +1,11 @@
 //! Counts what each tenant's prefix holds, and keeps it within its quota.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use smallvec::SmallVec;
 
 use super::{Access, InForce, TenantQuota};
+use crate::kv::tree::{Keyed, Tree};
 use crate::kv::{AccessRecord, Keys, Row, View};
 use crate::types::LogIndex;
 
@@ -19,6 +20,51 @@ pub struct TenantUsage<'a> {
     pub bytes: u64,
     /// Number of keys.
     pub keys: u64,
+}
+
+/// A tenant is near its quota from this share of either limit on.
+const NEAR_PERCENT: u128 = 90;
+
+/// What one tenant's keys take. The tree of these counts the tenants that are near their quotas.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::kv) struct TenantCount {
+    tenant: usize,
+    bytes: u64,
+    keys: u64,
+    is_near: bool,
+}
+
+impl TenantCount {
+    fn new(tenant: usize, quota: &TenantQuota, bytes: u64, keys: u64) -> Self {
+        let nears = |used: u64, limit: Option<u64>| {
+            limit.is_some_and(|limit| u128::from(used) * 100 >= u128::from(limit) * NEAR_PERCENT)
+        };
+        Self { tenant, bytes, keys, is_near: nears(bytes, quota.bytes_max) || nears(keys, quota.keys_max) }
+    }
+}
+
+impl Keyed for TenantCount {
+    type Key = usize;
+    type OwnedKey = usize;
+    type Sum = usize;
+
+    fn key(&self) -> &usize {
+        &self.tenant
+    }
+
+    fn owned_key(&self) -> usize {
+        self.tenant
+    }
+
+    fn sum(&self) -> usize {
+        self.is_near.into()
+    }
+}
+
+/// Returns how many tenants are near their quotas. It costs nothing to ask.
+#[must_use]
+pub fn tenants_near_quota(view: &View) -> usize {
+    view.tenant_counts.sum()
 }
 
 /// What the puts of a transaction add to each tenant. Its deletions are not set against them.
@@ -54,7 +100,7 @@ impl View {
     /// The entry that last changed [`View::access`]; 0 if none has.
     #[must_use]
     pub fn access_index(&self) -> LogIndex {
-        self.in_force.index()
+        self.in_force.index.unwrap_or_default()
     }
 
     /// A state with the same users and roles, and no keys or leases. It keeps no row in memory.
@@ -62,46 +108,73 @@ impl View {
     pub fn access_only(&self) -> Self {
         let mut view = Self::at(self.revision());
         view.set_rules(self.rules());
-        (view.in_force, view.tenant_bytes) =
-            (Arc::clone(&self.in_force), vec![0; self.tenant_bytes.len()].into());
+        view.in_force = Arc::clone(&self.in_force);
         view
     }
 
     /// What each quota's keys take, by prefix.
     pub fn tenant_usage(&self) -> impl Iterator<Item = TenantUsage<'_>> {
-        (0..self.tenant_bytes.len()).map(|tenant| self.usage_of(tenant))
+        (0..self.in_force.tenants.len()).map(|tenant| self.usage_of(tenant))
     }
 
     fn usage_of(&self, tenant: usize) -> TenantUsage<'_> {
         let (name, quota) = &self.in_force.tenants[tenant];
-        TenantUsage {
-            name,
-            quota,
-            bytes: self.tenant_bytes[tenant],
-            keys: self.count(&Keys::prefix(&quota.prefix)),
-        }
+        let TenantCount { bytes, keys, .. } = self.tenant_counts.get(&tenant).copied().unwrap_or_default();
+        TenantUsage { name, quota, bytes, keys }
     }
 
-    /// Puts `access` in force. Scans the keys of each prefix that had no quota before.
-    pub(in crate::kv) fn set_access(&mut self, access: Access, record: AccessRecord) {
-        let in_force = InForce::new(access, record);
-        let bytes = in_force.tenants.iter().map(|(_, TenantQuota { prefix, .. })| {
-            match self.in_force.tenant_of(prefix).filter(|old| self.in_force.tenants[*old].1.prefix == prefix)
-            {
-                Some(old) => self.tenant_bytes[old],
-                None => self.rows(&Keys::prefix(prefix)).map(bytes_of).sum(),
-            }
+    /// Puts `access` in force as of the entry at `index`.
+    pub(in crate::kv) fn set_access(
+        &mut self,
+        access: Access,
+        index: LogIndex,
+        record: Option<AccessRecord>,
+        only_widens: bool,
+    ) {
+        let tenants = if access.quotas == self.access().quotas {
+            Arc::clone(&self.in_force.tenants)
+        } else {
+            self.recount(&access)
+        };
+        self.in_force = Arc::new(InForce {
+            access,
+            index: Some(index),
+            narrowed_at: if only_widens { self.in_force.narrowed_at } else { index },
+            record: record
+                .map_or_else(OnceLock::new, |record| Some((record.clone(), (&record).into())).into()),
+            tenants,
+            merged: Mutex::default(),
         });
-        self.tenant_bytes = bytes.collect();
-        self.in_force = Arc::new(in_force);
+    }
+
+    /// Counts for the quotas of `access`, and returns them by prefix. Scans the keys of each prefix that had no quota before.
+    fn recount(&mut self, access: &Access) -> Arc<[(String, TenantQuota)]> {
+        let mut tenants: Vec<_> = access.quotas().clone().into_iter().collect();
+        tenants.sort_by(|a, b| a.1.prefix.cmp(&b.1.prefix));
+        let mut counts = Tree::default();
+        for (tenant, (_, quota)) in tenants.iter().enumerate() {
+            let old = self.in_force.tenant_of(&quota.prefix).map(|old| self.usage_of(old));
+            let (bytes, keys) = match old.filter(|old| old.quota.prefix == quota.prefix) {
+                Some(old) => (old.bytes, old.keys),
+                None => self
+                    .rows(&Keys::prefix(&quota.prefix))
+                    .fold((0, 0), |sum, row| (sum.0 + bytes_of(row), sum.1 + 1)),
+            };
+            counts.insert(TenantCount::new(tenant, quota, bytes, keys));
+        }
+        self.tenant_counts = counts;
+        tenants.into()
     }
 
     /// Follows a change of a key.
     pub(in crate::kv) fn count_for_tenant(&mut self, row: &Row, replaced: Option<&Row>) {
-        if let Some(tenant) = self.in_force.tenant_of(row.key()) {
-            let bytes = &mut Arc::make_mut(&mut self.tenant_bytes)[tenant];
-            *bytes = *bytes + bytes_of(row) - replaced.map_or(0, bytes_of);
-        }
+        let Some(tenant) = self.in_force.tenant_of(row.key()) else { return };
+        let keys_of = |row: &Row| u64::from(!row.is_deletion());
+        self.tenant_counts.update(&tenant, |count| {
+            let bytes = count.bytes + bytes_of(row) - replaced.map_or(0, bytes_of);
+            let keys = count.keys + keys_of(row) - replaced.map_or(0, keys_of);
+            *count = TenantCount::new(tenant, &self.in_force.tenants[tenant].1, bytes, keys);
+        });
     }
 
     /// Adds a put to `growth`. Without a value, the key keeps its own.

@@ -1,5 +1,7 @@
 //! Access control in the state machine: what is checked, what is declared, and what a restart keeps.
 
+mod growth;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -14,12 +16,13 @@ use crate::kv::{
     Action, Command, Condition, IdempotencyKey, Keys, Op, RangeRequest, RecordDigest, StateRecord, Store,
     Submission, Txn, TxnResult, WatchHub, Work,
 };
-use crate::types::{LeaseId, LogIndex, LogTime};
+use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
 
 /// A store with the log's place, and all that a checkpoint would have written.
 #[derive(Default)]
 struct Guarded {
     store: Store,
+    level: FeatureLevel,
     index: u64,
     written: Vec<StateRecord>,
 }
@@ -68,7 +71,7 @@ impl Guarded {
         self.index += 1;
         let (decoded, before) = (Submission::decode(&submission.encode()).unwrap(), self.store.hash());
         let answer = self.store.execute(
-            ACCESS_LEVEL,
+            self.level.max(ACCESS_LEVEL),
             LogIndex(self.index),
             LogTime(self.index),
             decoded,

@@ -28,8 +28,8 @@ use super::{
     take_bytes, take_u32, take_u64,
 };
 use crate::kv::access::{
-    Access, AccessChange, AccessError, Declaration, DeclaredUser, Permission, Principal, RaisedAlarms,
-    Rights, Role, SignerKey, TenantQuota, User,
+    Access, AccessChange, AccessError, ByName, Declaration, DeclaredUser, Permission, Principal,
+    RaisedAlarms, Rights, Role, SignerKey, TenantQuota, User,
 };
 use crate::kv::digest::digest_outcome;
 use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
@@ -102,6 +102,10 @@ pub(super) fn is_abridged(data: &[u8]) -> bool {
     matches!(change_of(data), Some([20, ..]))
 }
 
+pub(super) fn revokes_empty_leases(data: &[u8]) -> bool {
+    matches!(change_of(data), Some([21, ..]))
+}
+
 pub(super) fn sets_memory_quota(data: &[u8]) -> bool {
     matches!(change_of(data), Some([18, ..]))
 }
@@ -154,16 +158,22 @@ impl AccessRecord {
     /// # Errors
     /// The state is too large.
     pub fn new(access: &Access, index: LogIndex) -> Result<Self, AccessError> {
-        let mut key = STATE_TAG.to_vec();
-        access.write(&mut key);
+        let record = Self::of_any_size(access, index);
         // Users that fill the record must not keep a promotion from being recorded.
         let mut follow = Vec::new();
         access.follow.write(&mut follow);
-        if key.len() - follow.len() > STATE_BYTES_MAX {
-            return Err(AccessError::TooLarge);
+        if record.0.key.len() - follow.len() > STATE_BYTES_MAX {
+            Err(AccessError::TooLarge)
+        } else {
+            Ok(record)
         }
+    }
+
+    pub(crate) fn of_any_size(access: &Access, index: LogIndex) -> Self {
+        let mut key = STATE_TAG.to_vec();
+        access.write(&mut key);
         let result = TxnResult::default();
-        Ok(Self(Arc::new(Remembered { index, time: LogTime(0), key: key.into(), request_hash: 0, result })))
+        Self(Arc::new(Remembered { index, time: LogTime(0), key: key.into(), request_hash: 0, result }))
     }
 
     /// Returns the entry that set this state.
@@ -172,7 +182,7 @@ impl AccessRecord {
         self.0.index
     }
 
-    pub(in crate::kv) fn decode_access(&self) -> Decoded<Access> {
+    pub(crate) fn decode_access(&self) -> Decoded<Access> {
         whole(self.0.key.slice(STATE_TAG.len()..))
     }
 
@@ -191,6 +201,43 @@ impl AccessRecord {
 
     pub(crate) fn is_spelled_by(outcome: &Remembered) -> bool {
         outcome.key.starts_with(STATE_TAG)
+    }
+}
+
+/// One change of access control, which a checkpoint stores in place of the whole state. Loading it makes the change again.
+#[derive(Clone, Debug)]
+pub struct AccessDelta {
+    /// The entry that made it.
+    pub index: LogIndex,
+    pub(crate) change: AccessChange,
+    /// What it led to, unless it was read from a disk. The released API knows only whole states.
+    pub(crate) result: Option<Access>,
+}
+
+impl PartialEq for AccessDelta {
+    fn eq(&self, other: &Self) -> bool {
+        (self.index, &self.change) == (other.index, &other.change)
+    }
+}
+
+impl Eq for AccessDelta {}
+
+impl Field for AccessDelta {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.index.0.write(out);
+        self.change.write(out);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        let (index, change) = (LogIndex(take_u64(rest)?), AccessChange::read(rest)?);
+        if change.is_delta() { Ok(Self { index, change, result: None }) } else { Err(UnknownKind) }
+    }
+}
+
+impl AccessChange {
+    /// Returns whether it is stored by itself. The others depend on the keys, or are as large as the state.
+    pub(in crate::kv) fn is_delta(&self) -> bool {
+        !matches!(self, Self::Declare(_) | Self::Follow(_) | Self::FollowAbridged(_))
     }
 }
 
@@ -224,7 +271,7 @@ impl Access {
 }
 
 /// A value with exactly one encoding.
-pub(super) trait Field: Sized {
+pub(in crate::kv) trait Field: Sized {
     fn write(&self, out: &mut Vec<u8>);
     fn read(rest: &mut Bytes) -> Decoded<Self>;
 }
@@ -317,6 +364,7 @@ variants!(AccessChange {
     18 => SetMemoryQuota(bytes),
     19 => Follow(change),
     20 => FollowAbridged(revision),
+    21 => RevokeEmptyLeases(seconds),
 });
 
 /// It takes no bytes while it is empty.
@@ -501,5 +549,26 @@ impl<T: Field> Field for BTreeMap<String, T> {
         let entry = |rest: &mut Bytes| Ok((take_text(rest)?, T::read(rest)?));
         let entries = (0..take_u32(rest)?).map(|_| entry(rest)).collect::<Decoded<Vec<(String, T)>>>()?;
         if entries.is_sorted_by(|a, b| a.0 < b.0) { Ok(entries.into_iter().collect()) } else { Err(UNSORTED) }
+    }
+}
+
+impl<T: Field> Field for Arc<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        T::write(self, out);
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        T::read(rest).map(Self::new)
+    }
+}
+
+impl<T: Field + Clone + PartialEq> Field for ByName<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        put_count(self.len(), out);
+        self.encoded().for_each(|item| out.extend_from_slice(item));
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        BTreeMap::read(rest).map(Self::from_iter)
     }
 }

@@ -42,6 +42,7 @@
 //! | owner | 1 kind (7), 8 index, 8 lease, 1 charged (1) or not (0), 4 length of the user's name, name |
 //! | eviction | 1 kind (8), 8 index of the outcome |
 //! | access | see `access.rs` |
+//! | change of access | 1 kind (11), 8 index, change. Only in checkpoints, from level 10 on |
 //! | result | 8 revision, compares, results of operations, 0 |
 //! | compares | 1 kind: all held (0), or one did not (1): 8 `mod_revision` of its key |
 //! | result of an operation | 1 kind; put (1): 8 `create_revision`, 8 version; delete (2): 8 deleted keys; range (3): nothing; transaction (4): result |
@@ -57,8 +58,9 @@ use bytes::{Buf, BufMut, Bytes};
 use smallvec::SmallVec;
 
 use self::Undecodable::{Malformed, UnknownKind, UnknownVersion};
+pub(super) use self::access::Field;
 pub(crate) use self::access::is_access_change;
-pub use self::access::{AccessRecord, check_decodable};
+pub use self::access::{AccessDelta, AccessRecord, check_decodable};
 pub use self::compressed::{
     EntryError, EntryFrames, command_bytes, compress_entry, decode_entry, decode_outline,
 };
@@ -106,6 +108,7 @@ const OWNER: u8 = 7;
 const EVICTION: u8 = 8;
 const MEMORY_QUOTA: u8 = 9;
 const COMPRESSED_ROW: u8 = 10;
+const ACCESS_DELTA: u8 = 11;
 /// What the record of a time takes.
 pub(super) const TIME_MARK_BYTES: usize = 1 + 3 * 8;
 /// What the record of a compaction takes.
@@ -182,6 +185,7 @@ impl Command {
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
             _ if compressed::is_compressed(data) => COMPRESSION_LEVEL,
+            _ if access::revokes_empty_leases(data) => super::access::state::DELTA_LEVEL,
             _ if access::sets_memory_quota(data) => super::quota::MEMORY_QUOTA_LEVEL,
             _ if access::is_abridged(data) => super::follow::abridged::ABRIDGED_LEVEL,
             _ if access::is_about_following(data) => super::follow::FOLLOW_LEVEL,
@@ -342,6 +346,11 @@ impl StateRecord {
             Self::Lease(_) => LEASE_BYTES,
             Self::Outcome(outcome) => outcome_bytes(outcome),
             Self::Access(access) => access.size_bytes(),
+            Self::AccessDelta(_) => {
+                let mut bytes = Vec::new();
+                self.encode(&mut bytes);
+                bytes.len()
+            }
             Self::Time(_) => TIME_MARK_BYTES,
             Self::Owner(record) => owner_bytes(&record.owner),
             Self::Eviction(_) => 1 + 8,
@@ -379,6 +388,10 @@ impl StateRecord {
                 out.put_u8(owner.is_charged.into());
                 out.put_u32_le(length(owner.user.as_bytes()));
                 out.put_slice(owner.user.as_bytes());
+            }
+            Self::AccessDelta(delta) => {
+                out.put_u8(ACCESS_DELTA);
+                delta.write(out);
             }
             Self::Eviction(index) => {
                 out.put_u8(EVICTION);
@@ -457,6 +470,7 @@ impl StateRecord {
                 let clock = ClockReading { wall: WallTime(take_u64(bytes)?), log: LogTime(take_u64(bytes)?) };
                 Ok(Self::Time(TimeMark { revision, clock }))
             }
+            [ACCESS_DELTA] => Field::read(bytes).map(Self::AccessDelta),
             [OUTCOME] => decode_outcome_or_access(bytes),
             [_] => Err(UnknownKind),
         }

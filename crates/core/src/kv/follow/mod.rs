@@ -18,9 +18,9 @@ mod tests;
 
 pub use self::change::{FollowChange, FollowStep};
 pub use self::mirror::{MirroredChange, MirroredRevision, is_provisional};
-use super::access::Access;
 use super::access::AccessError;
 use super::access::restored::OldFences;
+use super::access::{Access, User};
 use super::{AccessRecord, StateRecord, Store, View};
 use crate::types::{ClusterId, FeatureLevel, LogIndex, Revision};
 
@@ -204,10 +204,11 @@ impl Access {
         let disabled_at =
             if self.is_enabled && !source.is_enabled { source.revision } else { self.disabled_at };
         next.disabled_at = next.disabled_at.max(disabled_at);
-        for (name, user) in &mut next.users {
+        for (name, user) in source.users.iter() {
             // etcd does not record when a password was set.
             let same = self.users.get(name).filter(|own| own.password_hash == user.password_hash);
-            user.password_at = same.map_or(user.password_at, |own| own.password_at);
+            let password_at = same.map_or(user.password_at, |own| own.password_at);
+            next.users.set(name, User { password_at, ..user.clone() });
         }
         next
     }

@@ -243,6 +243,7 @@ fn records_come_in_the_order_in_which_they_are_restored() {
             StateRecord::Eviction(index) => format!("eviction of the outcome of entry {index}"),
             StateRecord::Outcome(outcome) => format!("outcome {:?} at {}", outcome.key, outcome.index),
             StateRecord::Access(access) => format!("access at {}", access.index()),
+            StateRecord::AccessDelta(delta) => format!("change of access at {}", delta.index),
         })
         .collect();
     let rows = ["put b\"b\" at 2.0", "put b\"a\" at 3.0", "put b\"b\" at 4.0", "put b\"a\" at 5.0"];

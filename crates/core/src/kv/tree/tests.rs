@@ -169,3 +169,16 @@ fn only_what_a_clone_shares_is_copied() {
     assert_eq!(leaf_of(&tree, 9000), leaf_of(&clone, 9000), "shared");
     assert_eq!((clone.get(&500), tree.get(&500)), (Some(&Number(500, 1)), Some(&Number(500, 2))));
 }
+
+#[test]
+fn going_backwards_gives_the_entries_below_any_key() {
+    let mut tree = Tree::default();
+    for key in 0..2_000_u64 {
+        tree.insert((key * 2, ()));
+    }
+    for end in (0..4_100).step_by(7) {
+        let expected = (0..end.min(4_000)).rev().filter(|key| key % 2 == 0);
+        assert!(tree.iter_before(Some(&end), |_| true).map(|(key, ())| *key).eq(expected), "{end}");
+    }
+    assert_eq!(tree.iter_before(None, |_| true).count(), 2_000);
+}

@@ -13,6 +13,7 @@ use crate::etcd::authpb::permission::Type;
 use crate::etcd::{authpb, etcdserverpb as pb};
 use crate::kv::Keys;
 use crate::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
+use crate::kv::internal::{role_named, user_named};
 use crate::service::{AccessOps, RequestError};
 use crate::types::Password;
 
@@ -94,7 +95,7 @@ impl Call {
             return Err(self.service.access().deny(&self.permit).into());
         }
         let user =
-            visible.view.access().users().get(&name).ok_or(RequestError::from(AccessError::UserNotFound))?;
+            user_named(visible.view.access(), &name).ok_or(RequestError::from(AccessError::UserNotFound))?;
         let roles = user.roles().iter().cloned().collect();
         Ok(pb::AuthUserGetResponse { header: self.header(visible.view.revision())?, roles })
     }
@@ -161,7 +162,7 @@ impl Call {
             return Err(self.service.access().deny(&self.permit).into());
         }
         let role =
-            visible.view.access().roles().get(&name).ok_or(RequestError::from(AccessError::RoleNotFound))?;
+            role_named(visible.view.access(), &name).ok_or(RequestError::from(AccessError::RoleNotFound))?;
         let everything = [Permission { rights: Rights::ReadWrite, keys: Keys::From(Bytes::new()) }];
         let permissions = if name == ROOT { &everything } else { role.permissions() };
         let perm = permissions.iter().map(permission_message).collect();

@@ -42,8 +42,8 @@ macro_rules! keys {
     ($handler:ident) => {
         keys!($handler, decode)
     };
-    ($handler:ident, $decode:ident) => {
-        MethodHandler::Keys(|call, body, deadline| match $decode(body) {
+    ($handler:ident, $decode:ident $(, $setting:ident)?) => {
+        MethodHandler::Keys(|call, body, deadline| match $decode(body $(, call.service.settings.$setting)?) {
             Ok(request) => Box::pin(call.$handler(request, deadline)),
             Err(status) => Box::pin(std::future::ready(Err(status))),
         })
@@ -86,7 +86,7 @@ pub(super) const METHODS: &[Method] = &[
     method("/etcdserverpb.KV/RangeStream", User, keys!(range_stream), &[]),
     method("/etcdserverpb.KV/Put", User, keys!(put), &["kv/put"]).counted(Write),
     method("/etcdserverpb.KV/DeleteRange", User, keys!(delete_range), &["kv/deleterange"]).counted(Write),
-    method("/etcdserverpb.KV/Txn", User, keys!(txn, decode_txn), &["kv/txn"]).counted(Txn),
+    method("/etcdserverpb.KV/Txn", User, keys!(txn, decode_txn, request_bytes_max), &["kv/txn"]).counted(Txn),
     method("/etcdserverpb.KV/Compact", Root, keys!(compact), &["kv/compaction"]),
     method("/etcdserverpb.Watch/Watch", Deferred, Requests(Call::watch), &["watch"]),
     method("/etcdserverpb.Lease/LeaseGrant", User, unary!(lease_grant), &["lease/grant"]),

@@ -8,9 +8,12 @@ use tonic::Status;
 use crate::etcd::etcdserverpb::TxnRequest;
 use crate::service::{ErrorCode, RequestError};
 
-/// Compares and operations of a transaction, those of all inner ones included. An empty operation takes two bytes in the
-/// request and a hundred times as much once it is decoded, so they are counted first.
-const TXN_PARTS_MAX: usize = 16_384;
+/// A transaction may have one compare or operation for each so many bytes of the limit on requests. That is the shortest operation in
+/// JSON, so `/v1/txn` has the same limit. Here one can take two bytes, and a hundred times as much once it is decoded, so they are
+/// counted first.
+const BYTES_PER_PART: usize = r#"{"txn":{}},"#.len();
+/// So many are allowed under any limit on requests. It is also the highest `--txn-ops-max`.
+const PARTS_MIN: usize = 16_384;
 /// Numbers of the fields `TxnRequest.success`, `TxnRequest.failure` and `RequestOp.request_txn`.
 const BRANCHES: [u32; 2] = [2, 3];
 const INNER_TXN: u32 = 4;
@@ -19,11 +22,12 @@ pub(super) fn decode<M: Message + Default>(body: Bytes) -> Result<M, Status> {
     M::decode(only_message(body)?).map_err(|error| Status::internal(error.to_string()))
 }
 
-pub(super) fn decode_txn(body: Bytes) -> Result<TxnRequest, Status> {
-    if has_too_many_parts(&only_message(body.clone())?) {
+pub(super) fn decode_txn(body: Bytes, request_bytes_max: usize) -> Result<TxnRequest, Status> {
+    let parts_max = PARTS_MIN.max(request_bytes_max / BYTES_PER_PART);
+    if has_too_many_parts(&only_message(body.clone())?, parts_max) {
         return Err(RequestError::new(
             ErrorCode::TooManyOps,
-            format!("the transaction has more than {TXN_PARTS_MAX} parts"),
+            "the transaction has too many compares and operations",
         )
         .into());
     }
@@ -38,19 +42,20 @@ fn only_message(mut body: Bytes) -> Result<Bytes, Status> {
     }
 }
 
-fn has_too_many_parts(txn: &[u8]) -> bool {
-    if txn.len() <= 2 * TXN_PARTS_MAX {
+fn has_too_many_parts(txn: &[u8], parts_max: usize) -> bool {
+    if txn.len() <= 2 * PARTS_MIN {
         return false;
     }
-    let (mut txns, mut parts) = (vec![txn], 0);
-    while let Some(txn) = txns.pop() {
+    let (mut txns, mut parts) = (vec![(txn, 0)], 0);
+    while let Some((txn, depth)) = txns.pop() {
         for (number, part) in embedded(txn) {
             if BRANCHES.contains(&number) {
                 let inner = embedded(part).filter(|(number, _)| *number == INNER_TXN);
-                txns.extend(inner.map(|(_, txn)| txn).take(TXN_PARTS_MAX));
+                txns.extend(inner.map(|(_, txn)| (txn, depth + 1)).take(parts_max));
             }
             parts += 1;
-            if parts + txns.len() > TXN_PARTS_MAX {
+            // Each level takes one of the operations that a branch may have.
+            if parts.max(txns.len()) > parts_max || depth > PARTS_MIN {
                 return true;
             }
         }
@@ -95,9 +100,11 @@ mod tests {
         let nested = |outer, inner| {
             let inner = TxnRequest { failure: vec![RequestOp::default(); inner], ..TxnRequest::default() };
             let success = vec![RequestOp { request: Some(RequestTxn(inner)) }; outer];
-            has_too_many_parts(&TxnRequest { success, ..TxnRequest::default() }.encode_to_vec())
+            let message = TxnRequest { success, ..TxnRequest::default() }.encode_to_vec();
+            let length = u32::try_from(message.len()).unwrap().to_be_bytes();
+            decode_txn([&[0][..], &length, &message].concat().into(), 27_000 * 11).is_err()
         };
-        assert!(!nested(128, 127));
-        assert!(nested(128, 128) && nested(1, 20_000) && nested(20_000, 0));
+        assert!(!nested(128, 127) && !nested(27, 999));
+        assert!(nested(27, 1_000) && nested(1, 30_000) && nested(30_000, 0));
     }
 }

@@ -17,6 +17,7 @@ use crate::client::wire::{
     QuotaEntry, QuotaLimits, RoleEntry, UserEntry,
 };
 use crate::kv::access::{AccessChange, Principal, Right, Rights, TenantUsage};
+use crate::kv::internal::{role_named, user_named};
 use crate::service::Service;
 use crate::types::Password;
 
@@ -50,8 +51,8 @@ pub(super) async fn whoami(call: &Call, request: Request) -> HttpResult {
     }
     if let Principal::User { name, .. } = call.permit.principal() {
         report.user = Some(name.to_string());
-        if let Some(user) = access.users().get(&**name) {
-            let roles = user.roles().iter().filter_map(|role| access.roles().get(role));
+        if let Some(user) = user_named(access, name) {
+            let roles = user.roles().iter().filter_map(|role| role_named(access, role));
             report.permissions =
                 roles.flat_map(|role| role.permissions().iter().map(permission_entry)).collect();
             (report.root, report.roles) = (user.is_root(), user.roles().iter().cloned().collect());

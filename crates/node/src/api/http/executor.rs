@@ -16,7 +16,11 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::task::AtomicWaker;
+use kuberaft_runtime::internal::TurnWaker;
 use tokio::task::coop::unconstrained;
+
+/// Enough to read one request, or to write one response, without yielding.
+const LONE_TURNS_MAX: usize = 4;
 
 /// Holds the requests that a connection has read and that do not run yet.
 #[derive(Clone, Default)]
@@ -42,17 +46,22 @@ impl RequestExecutor {
     ) {
         let mut running = FuturesUnordered::new();
         let woken = Arc::new(Woken::default());
+        let turns = Arc::<TurnWaker>::default();
         poll_fn(|cx| {
-            woken.connection.register(cx.waker());
-            poll_all(&mut running, &woken);
-            let ended = connection.as_mut().poll(cx);
-            let before = running.len();
-            running.extend(self.lock().drain(..));
-            if running.len() > before {
+            turns.register(cx.waker());
+            // A busy connection yields, so that its responses gather and other workers take a share.
+            turns.run(if running.len() <= 1 { LONE_TURNS_MAX } else { 1 }, |cx| {
+                woken.connection.register(cx.waker());
                 poll_all(&mut running, &woken);
-            }
-            settle(cx);
-            ended
+                let ended = connection.as_mut().poll(cx);
+                let before = running.len();
+                running.extend(self.lock().drain(..));
+                if running.len() > before {
+                    poll_all(&mut running, &woken);
+                }
+                settle(cx);
+                ended
+            })
         })
         .await;
     }

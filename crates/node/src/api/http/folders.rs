@@ -45,17 +45,18 @@ struct SizedKey {
 }
 
 pub(super) async fn folders(call: &Call, request: Request) -> HttpResult {
-    let known = ["prefix", "limit", "cursor", "consistency", "timeout"];
+    let known = ["prefix", "depth", "limit", "cursor", "consistency", "timeout"];
     let parameters = Parameters::parse(request.uri().query(), &known)?;
     let deadline = call.time(parameters.timeout).deadline();
     let prefix = parameters.prefix.unwrap_or_default();
     let from = parameters.cursor.map_or_else(|| Ok(prefix.clone()), |cursor| first_key(&cursor, &prefix))?;
     let limit = parameters.limit.unwrap_or(PAGE_ENTRIES).min(PAGE_ENTRIES_MAX);
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    let depth = usize::try_from(parameters.depth.unwrap_or(1)).unwrap_or(usize::MAX);
     let page = call
         .service
         .keys()
-        .folders(&call.permit, (prefix, from), limit, parameters.consistency, deadline)
+        .folders(&call.permit, (prefix, from), (depth, limit), parameters.consistency, deadline)
         .await?;
     let folder = |FolderUsage { prefix, count, bytes }| FolderEntry { prefix: Text(prefix), count, bytes };
     let key = |row: Row| SizedKey { entry: entry(&row, true), bytes: row.key().len() + row.value_len() };

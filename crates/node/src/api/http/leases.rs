@@ -8,6 +8,7 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
+use crate::client::internal::RevokedLeases;
 use crate::client::wire::{
     DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseListing, LeaseRequest, LeaseTime, ListedLease,
     TTL_SECONDS_MAX,
@@ -43,15 +44,17 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
     let leases = call.service.leasing().list(&call.permit, deadline).await?;
+    let remaining = call.service.leasing().remaining_seconds(&leases, deadline).await?;
     let shows = call.service.keys().shows_lease_user(&call.permit);
-    let entry = |lease: &crate::kv::Lease| {
+    let entry = |(lease, seconds): (&crate::kv::Lease, Option<u64>)| {
         let record = lease.record();
         let mut listed = ListedLease::from(LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds });
         listed.user = user_of_lease(lease).filter(|user| shows(user)).map(str::to_owned);
+        (listed.keys, listed.remaining_seconds) = (Some(lease.key_count() as u64), seconds);
         listed
     };
     let mut listing = LeaseListing::default();
-    listing.leases = leases.iter().map(entry).collect();
+    listing.leases = leases.iter().zip(remaining).map(entry).collect();
     json_held(call, &listing, deadline).await
 }
 
@@ -83,6 +86,22 @@ pub(super) async fn revoke(call: &Call, request: Request) -> HttpResult {
     let (revision, deleted) =
         call.service.leasing().revoke(&call.permit, lease_of(&request)?, deadline).await?;
     Ok(json(&DeletedReport { revision, deleted }))
+}
+
+/// `DELETE /v1/leases?empty`.
+pub(super) async fn revoke_empty(call: &Call, request: Request) -> HttpResult {
+    let parameters = Parameters::parse(request.uri().query(), &["empty", "min_ttl", "timeout"])?;
+    // A script whose ID is unset must not revoke anything.
+    if !parameters.only_empty {
+        return Err(Problem::bad_request(
+            "name a lease in the path, or add `empty` to revoke those without keys",
+        ));
+    }
+    let (seconds_min, deadline) =
+        (parameters.ttl_seconds.unwrap_or(1), call.time(parameters.timeout).deadline());
+    Ok(json(&RevokedLeases {
+        revoked: call.service.leasing().revoke_empty(&call.permit, seconds_min, deadline).await?,
+    }))
 }
 
 fn lease_of(request: &Request) -> Result<LeaseId, Problem> {

@@ -29,6 +29,7 @@ pub(super) struct Parameters {
     pub(super) prefix: Option<Bytes>,
     pub(super) cursor: Option<String>,
     pub(super) limit: Option<u64>,
+    pub(super) depth: Option<u64>,
     pub(super) last: Option<u64>,
     pub(super) from: Option<LogIndex>,
     pub(super) nodes: Option<u64>,
@@ -44,6 +45,7 @@ pub(super) struct Parameters {
     pub(super) keys_only: bool,
     pub(super) count_only: bool,
     pub(super) is_history: bool,
+    pub(super) only_empty: bool,
     pub(super) only_deletes: bool,
     pub(super) is_dry_run: bool,
     /// Version 2 of the encoding of commands is asked for, which only tests of upgrades do.
@@ -82,6 +84,8 @@ impl Parameters {
                 }
                 "cursor" => parameters.cursor = Some(value.into_owned()),
                 "limit" => parameters.limit = Some(parse_positive("limit", &value)?),
+                "depth" => parameters.depth = Some(parse_positive("depth", &value)?),
+                "empty" => parameters.only_empty = parse_flag("empty", &value)?,
                 "last" => parameters.last = Some(parse_positive("last", &value)?),
                 "history" => parameters.is_history = parse_flag("history", &value)?,
                 "deleted" => parameters.only_deletes = parse_flag("deleted", &value)?,
@@ -97,7 +101,7 @@ impl Parameters {
                         |error| Problem::bad_request(format!("`lease` is not a valid lease id: {error}"));
                     parameters.lease = Some(value.parse().map_err(wrong)?);
                 }
-                "ttl" => parameters.ttl_seconds = Some(parse_ttl(&value)?),
+                "ttl" | "min_ttl" => parameters.ttl_seconds = Some(parse_ttl(&value)?),
                 "since" => parameters.since = Some(Revision(parse_positive("since", &value)?)),
                 "time" => parameters.time = Some(parse_time(&value)?),
                 "keys_only" => parameters.keys_only = parse_flag("keys_only", &value)?,

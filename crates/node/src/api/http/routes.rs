@@ -93,6 +93,7 @@ pub(super) const FOR_CLIENTS: &[Route] = &[
     route("POST", "/v1/compact", Change, later!(compact::compact)),
     route(GET, "/v1/leases", User, later!(leases::list)),
     route("POST", "/v1/leases", User, later!(leases::grant)),
+    route("DELETE", "/v1/leases", Change, later!(leases::revoke_empty)),
     route(GET, "/v1/leases/{id}", User, later!(leases::time)),
     route("DELETE", "/v1/leases/{id}", User, later!(leases::revoke)),
     route("POST", "/v1/leases/{id}/keepalive", User, later!(leases::renew)).named("/v1/leases/{id}"),

@@ -15,7 +15,11 @@ pub(super) fn differences(before: &Access, after: &Access) -> Vec<String> {
 pub(super) fn effects(before: &Access, change: &AccessChange) -> Vec<String> {
     let is_summary = matches!(change, AccessChange::Declare(_) | AccessChange::SetQuota(..));
     let Some(Ok(after)) = is_summary.then(|| before.changed(change)) else { return Vec::new() };
-    compare_all(before, &after)
+    let differences = match change {
+        AccessChange::SetQuota(..) => compare("quota", before.quotas(), after.quotas(), describe_quota),
+        _ => compare_all(before, &after),
+    };
+    differences
         .into_iter()
         .map(|(line, now)| now.map_or_else(|| line.clone(), |now| format!("{line}: {now}")))
         .collect()

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::permit::{AuthMethod, Permit};
 use crate::credentials::{AccountRefusal, Busy, Jws, Login, SignedToken, TokenKind, unix_seconds};
 use crate::kv::access::{AccessChange, AccessError, Principal, User};
-use crate::kv::internal::is_ahead_of_restored;
+use crate::kv::internal::{is_ahead_of_restored, user_named};
 use crate::ledger::{ConnectionAccount, Holder, Resource};
 use crate::service::audit::{AuditLevel, Subject};
 use crate::service::{AccessOps, Caller, ErrorCode, RequestError};
@@ -205,7 +205,7 @@ impl AccessOps<'_> {
         if !view.access().is_enabled() {
             return Err(AccessError::NotEnabled.into());
         }
-        let hash = view.access().users().get(name).map(User::password_hash);
+        let hash = user_named(view.access(), name).map(User::password_hash);
         let mut attempt = self.0.audit().begin_attempt(permit, hash.and(Some(name)));
         let checking = async {
             let hash = hash.map(|hash| hash.ok_or(AccessError::NoPassword)).transpose()?;

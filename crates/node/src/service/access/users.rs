@@ -14,6 +14,7 @@ use crate::credentials::is_bcrypt;
 use crate::kv::access::{
     ACCESS_LEVEL, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
 };
+use crate::kv::internal::user_named;
 use crate::kv::{Keys, Submission, View, Work};
 use crate::service::audit::{AuditLevel, Subject};
 use crate::service::{AccessOps, ErrorCode, RequestError};
@@ -53,7 +54,7 @@ impl VisibleAccess {
     }
 
     pub(crate) fn shows_role(&self, name: &str) -> bool {
-        let holds = |own| self.view.access().users().get(own).is_some_and(|user| user.roles().contains(name));
+        let holds = |own| user_named(self.view.access(), own).is_some_and(|user| user.roles().contains(name));
         self.only().is_none_or(holds)
     }
 
@@ -182,7 +183,7 @@ impl AccessOps<'_> {
         let principal = match user {
             None => permit.principal.clone(),
             Some(name) if !visible.shows_user(name) => return Err(self.deny(permit)),
-            Some(name) if !view.access().users().contains_key(name) => {
+            Some(name) if user_named(view.access(), name).is_none() => {
                 return Err(AccessError::UserNotFound.into());
             }
             Some(name) => Principal::User { name: name.into(), login: None },
@@ -227,7 +228,7 @@ impl AccessOps<'_> {
         for (name, user) in &mut declaration.users {
             let Some(password) = passwords.get(name) else { continue };
             // A new salt would void the user's tokens.
-            let known = view.access().users().get(name).and_then(User::password_hash);
+            let known = user_named(view.access(), name).and_then(User::password_hash);
             let is_same = known.is_some()
                 && self
                     .0

@@ -43,14 +43,15 @@ impl KeyOps<'_> {
         self,
         permit: &Permit,
         (prefix, from): (Bytes, Bytes),
-        limit: usize,
+        (depth, limit): (usize, usize),
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<FolderPage, RequestError> {
         let keys = Keys::prefix(&prefix);
         let view = self.reading(permit, &keys, consistency, false, deadline).await?.view();
         let list = move |is_cancelled: &dyn Fn() -> bool| {
-            FolderScan { view: &view, rows_left: SCANNED_ROWS_MAX, is_cancelled }.page(&prefix, from, limit)
+            FolderScan { view: &view, depth, rows_left: SCANNED_ROWS_MAX, is_cancelled }
+                .page(&prefix, from, limit)
         };
         let page = self.scan(permit, deadline, list).await?;
         let measured: u64 =
@@ -63,6 +64,8 @@ impl KeyOps<'_> {
 /// Its methods return `None` once the read is cancelled.
 struct FolderScan<'a> {
     view: &'a View,
+    /// A folder's name has this many `/` after the prefix. At least 1.
+    depth: usize,
     rows_left: u64,
     is_cancelled: &'a dyn Fn() -> bool,
 }
@@ -81,7 +84,8 @@ impl FolderScan<'_> {
                 page.next = Some(row.shared_key());
                 break;
             }
-            if let Some(at) = row.key()[prefix.len()..].iter().position(|byte| *byte == b'/') {
+            let mut slashes = row.key()[prefix.len()..].iter().enumerate().filter(|(_, byte)| **byte == b'/');
+            if let Some((at, _)) = slashes.nth(self.depth - 1) {
                 let name = &row.key()[..prefix.len() + at];
                 // `0` is the byte after `/`.
                 from = [name, b"0"].concat().into();
@@ -151,8 +155,9 @@ mod tests {
             service.keys().write(&Permit::default(), put.into(), deadline).await.unwrap();
         }
         let view = service.keys().loaded_store(deadline).await.unwrap().view();
-        let page =
-            |is_cancelled| FolderScan { view: &view, rows_left: 3, is_cancelled }.page(b"", Bytes::new(), 9);
+        let page = |is_cancelled| {
+            FolderScan { view: &view, depth: 1, rows_left: 3, is_cancelled }.page(b"", Bytes::new(), 9)
+        };
         let usage: Vec<_> =
             page(&|| false).unwrap().folders.iter().map(|one| (one.count, one.bytes)).collect();
         assert_eq!(usage, [(2, Some(8)), (2, None), (1, Some(4))]);

@@ -5,7 +5,7 @@ use kuberaft_types::internal::shown_name;
 use crate::kv::access::{AccessError, Principal};
 use crate::kv::internal::{
     HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, SubmitError, leases_of_user,
-    outcomes_of_user,
+    outcomes_of_user, user_named,
 };
 use crate::kv::{TxnError, View};
 use crate::service::access::permit::Permit;
@@ -18,7 +18,7 @@ impl KeyOps<'_> {
         let Principal::User { name, .. } = permit.principal() else { return None };
         let replica = self.0.handle().ok().filter(|replica| replica.feature_level() >= HOLDINGS_LEVEL)?;
         let store = replica.store()?;
-        let is_tenant = store.access().is_enabled() && !store.access().users().get(&**name)?.is_root();
+        let is_tenant = store.access().is_enabled() && !user_named(store.access(), name)?.is_root();
         is_tenant.then(|| (leases_of_user(&store, name), outcomes_of_user(&store, name)))
     }
 

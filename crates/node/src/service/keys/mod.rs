@@ -296,7 +296,9 @@ impl<'a> KeyOps<'a> {
         let replica = self.0.handle()?;
         permit.trace.enter(RequestStage::Commit);
         let answer = loop {
-            match replica.submit(permit.source(), encoded.clone(), left(deadline)?).await {
+            let payer = self.0.meters().payer(permit);
+            let charge = Box::new(move |took| payer.charge_apply(took));
+            match replica.submit_for(Some(charge), permit.source(), encoded.clone(), left(deadline)?).await {
                 // The entry that raises the level is in this node's log, but is not committed yet.
                 Err(
                     refusal @ Refusal {

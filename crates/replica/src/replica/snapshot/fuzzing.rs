@@ -71,6 +71,7 @@ fn go_on(mut store: Store, snapshot: &Snapshot) {
             | StateRecord::Time(_)
             | StateRecord::Owner(_)
             | StateRecord::Eviction(_)
+            | StateRecord::AccessDelta(_)
             | StateRecord::MemoryQuota(_)
             | StateRecord::Lease(_)
             | StateRecord::Outcome(_)

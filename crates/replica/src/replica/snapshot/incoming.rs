@@ -114,6 +114,7 @@ impl<G: StagingArea> IncomingSnapshot<G> {
             StateRecord::Lease(lease) => self.check_lease(lease),
             StateRecord::Owner(owner) if self.last_lease.take() == Some((owner.index, owner.id)) => Ok(()),
             StateRecord::Owner(_) => Err("an owner that does not follow its lease"),
+            StateRecord::AccessDelta(_) => Err("a change of access control"),
             StateRecord::Eviction(_) => Err("an eviction of an outcome"),
             StateRecord::Outcome(outcome) => self.check_outcome(outcome),
             StateRecord::Access(access) => self.check_entry_order(access.index()),

@@ -230,6 +230,7 @@ fn records_that_no_state_consists_of_are_refused_without_a_panic() {
             | StateRecord::Time(_)
             | StateRecord::Owner(_)
             | StateRecord::Eviction(_)
+            | StateRecord::AccessDelta(_)
             | StateRecord::MemoryQuota(_)
             | StateRecord::Lease(_)
             | StateRecord::Access(_) => panic!("{record:?}"),

@@ -85,16 +85,17 @@ pub mod internal {
 }
 
 /// The newest layout of the directory.
-const NEWEST_FORMAT: u32 = 9;
+const NEWEST_FORMAT: u32 = 10;
 /// That of a new directory, whose cluster may still go back to a release that reads no later one.
 const FORMAT: u32 = 8;
-/// The formats that differ only in where large values are. A directory keeps its own until [`raise_value_layout`].
-const VALUE_LAYOUTS: [(u32, ValueLayout); 5] = [
+/// The formats that differ only in how the state is stored. A directory keeps its own until [`raise_value_layout`].
+const VALUE_LAYOUTS: [(u32, ValueLayout); 6] = [
     (5, ValueLayout::Inline),
     (6, ValueLayout::Single),
     (7, ValueLayout::Files),
     (FORMAT, ValueLayout::Digests),
-    (NEWEST_FORMAT, ValueLayout::Compressed),
+    (9, ValueLayout::Compressed),
+    (NEWEST_FORMAT, ValueLayout::Deltas),
 ];
 const IDENTITY: &str = "identity";
 const INTENT: &str = "bootstrap_intent";

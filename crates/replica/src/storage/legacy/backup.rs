@@ -52,6 +52,7 @@ fn state_digest(state: &View) -> u64 {
         | StateRecord::Time(_)
         | StateRecord::Owner(_)
         | StateRecord::Eviction(_)
+        | StateRecord::AccessDelta(_)
         | StateRecord::MemoryQuota(_)
         | StateRecord::Lease(_)
         | StateRecord::Access(_) => 0,

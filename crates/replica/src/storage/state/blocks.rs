@@ -58,6 +58,7 @@ impl Last {
             | StateRecord::Lease(_) => {}
             StateRecord::Outcome(outcome) => self.outcome = outcome.index,
             StateRecord::Access(access) => self.outcome = access.index(),
+            StateRecord::AccessDelta(delta) => self.outcome = delta.index,
         }
         rises
     }
@@ -76,6 +77,7 @@ impl Last {
             | StateRecord::Lease(_) => false,
             StateRecord::Outcome(outcome) => outcome.index <= self.outcome,
             StateRecord::Access(access) => access.index() <= self.outcome,
+            StateRecord::AccessDelta(delta) => delta.index <= self.outcome,
         }
     }
 }
@@ -118,7 +120,9 @@ impl Block {
             | StateRecord::Eviction(_)
             | StateRecord::MemoryQuota(_)
             | StateRecord::Lease(_) => {}
-            StateRecord::Outcome(_) | StateRecord::Access(_) => self.outcomes += 1,
+            StateRecord::Outcome(_) | StateRecord::Access(_) | StateRecord::AccessDelta(_) => {
+                self.outcomes += 1;
+            }
         }
         record.encode(&mut self.content);
     }
@@ -279,7 +283,9 @@ impl BlockReader {
                 | StateRecord::Eviction(_)
                 | StateRecord::MemoryQuota(_)
                 | StateRecord::Lease(_) => {}
-                StateRecord::Outcome(_) | StateRecord::Access(_) => self.contents.outcomes += 1,
+                StateRecord::Outcome(_) | StateRecord::Access(_) | StateRecord::AccessDelta(_) => {
+                    self.contents.outcomes += 1;
+                }
             }
             take(stored);
         }

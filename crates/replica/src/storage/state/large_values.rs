@@ -35,6 +35,8 @@ pub(in crate::storage) enum ValueLayout {
     Digests,
     /// The same, and a value in a file may be compressed: format 9.
     Compressed,
+    /// The same, and a block may hold a change of access control: format 10.
+    Deltas,
 }
 
 /// What a checkpoint of format 7 records of its large values.
@@ -74,7 +76,7 @@ impl LargeValues {
     /// Takes the disk space of the next `count` values, which have `bytes` in all. Returns whether there is so much.
     pub(super) fn make_room(&mut self, count: u64, bytes: u64) -> Result<bool, StorageError> {
         match self.layout {
-            ValueLayout::Files | ValueLayout::Digests | ValueLayout::Compressed => {
+            ValueLayout::Files | ValueLayout::Digests | ValueLayout::Compressed | ValueLayout::Deltas => {
                 self.files.make_room(count, bytes)
             }
             ValueLayout::Inline | ValueLayout::Single => self.single.make_room(bytes),
@@ -86,7 +88,7 @@ impl LargeValues {
         match self.layout {
             ValueLayout::Inline => Ok(None),
             ValueLayout::Single => self.single.push(row).inspect(|stub| self.note(stub)).map(Some),
-            ValueLayout::Files | ValueLayout::Digests | ValueLayout::Compressed => {
+            ValueLayout::Files | ValueLayout::Digests | ValueLayout::Compressed | ValueLayout::Deltas => {
                 self.files.push(row).map(Some)
             }
         }

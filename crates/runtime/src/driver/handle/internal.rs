@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::{GRACE, Handle, Refusal, ReplicaStatus, RoleName, Save, WriteSource, await_answer};
 use crate::driver::clock;
-use crate::driver::messages::{Request, WriteReply};
+use crate::driver::messages::{ApplyPayer, Request, WriteReply};
 use crate::driver::repair_thread::locked;
 use crate::kv;
 use crate::kv::internal::{SubmitResult, ValueCache};
@@ -21,6 +21,17 @@ pub trait InternalHandle {
     /// whether the write may still take effect. Returns within `timeout` and half a second.
     fn submit(
         &self,
+        source: WriteSource,
+        command: Bytes,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<SubmitResult, Refusal>> + Send {
+        self.submit_for(None, source, command, timeout)
+    }
+
+    /// As [`InternalHandle::submit`]. If the entry is costly to apply, `payer` hears of it.
+    fn submit_for(
+        &self,
+        payer: Option<ApplyPayer>,
         source: WriteSource,
         command: Bytes,
         timeout: Duration,
@@ -64,14 +75,17 @@ pub trait InternalHandle {
 }
 
 impl InternalHandle for Handle {
-    async fn submit(
+    async fn submit_for(
         &self,
+        payer: Option<ApplyPayer>,
         source: WriteSource,
         command: Bytes,
         timeout: Duration,
     ) -> Result<SubmitResult, Refusal> {
         let (sender, answer) = oneshot::channel();
-        self.gathering.add(Request::Write { command, timeout, reply: WriteReply::new(source, sender) });
+        let mut reply = WriteReply::new(source, sender);
+        reply.payer = payer;
+        let _in_flight = self.gathering.add(Request::Write { command, timeout, reply });
         await_answer(answer, timeout).await.map(|(answer, _receipt)| answer)
     }
 

@@ -14,6 +14,7 @@ use crate::declared::AccessDocument;
 use crate::driver::{Handle, RoleName};
 use crate::k8s::{Announcement, Announcer, Kube};
 use crate::kv::access::{ACCESS_LEVEL, ROOT};
+use crate::kv::internal::user_named;
 use crate::service::Service;
 use crate::service::internal::{AccessOps, oversight};
 
@@ -85,7 +86,7 @@ async fn apply(kube: &Kube, name: &str, replica: &Handle, service: &Service) -> 
         .map_err(|error| error.to_string())?;
     // Authentication needs a root. The members' secret administers a release, so its values need not declare one.
     let has_root = declaration.users.iter().any(|user| user.name == ROOT)
-        || replica.access().access().users().get(ROOT).is_some_and(|root| !root.is_declared());
+        || user_named(replica.access().access(), ROOT).is_some_and(|root| !root.is_declared());
     if declaration.enabled == Some(true) && !has_root {
         declaration.users.push(UserDeclaration {
             name: ROOT.into(),

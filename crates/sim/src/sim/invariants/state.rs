@@ -10,7 +10,7 @@ use crate::types::LogIndex;
 /// What has been made of the log so far.
 #[derive(Default)]
 pub(super) struct States {
-    outcomes: BTreeMap<LogIndex, StateRecord>,
+    outcomes: BTreeMap<(LogIndex, bool), StateRecord>,
     /// Digest of the whole state by the last entry applied.
     digests: BTreeMap<LogIndex, u64>,
 }
@@ -32,6 +32,10 @@ impl Invariants {
                     self.remembered(node, outcome.index, record)?;
                     continue;
                 }
+                StateRecord::AccessDelta(delta) => {
+                    self.remembered(node, delta.index, record)?;
+                    continue;
+                }
                 StateRecord::Access(access) => {
                     self.remembered(node, access.index(), record)?;
                     continue;
@@ -47,7 +51,9 @@ impl Invariants {
     }
 
     fn remembered(&mut self, node: usize, index: LogIndex, outcome: &StateRecord) -> CheckResult {
-        let known = self.states.outcomes.entry(index).or_insert_with(|| outcome.clone());
+        // A snapshot has the whole state of access for an entry whose change a checkpoint has.
+        let is_delta = matches!(outcome, StateRecord::AccessDelta(_));
+        let known = self.states.outcomes.entry((index, is_delta)).or_insert_with(|| outcome.clone());
         if known == outcome {
             return Ok(());
         }

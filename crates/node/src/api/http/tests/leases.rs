@@ -23,7 +23,12 @@ async fn keys_end_with_their_lease() {
         assert_eq!(server.call("PUT", &format!("/v1/kv/{key}{query}"), &[], b"x").await.status, 200);
     }
     assert_eq!(server.get("/v1/kv?prefix=a").await.json()["keys"][0]["lease"], lease);
-    assert_eq!(server.get("/v1/leases").await.json(), json!({ "leases": [granted] }));
+    let listed = server.get("/v1/leases").await.json();
+    let left = listed["leases"][0]["remaining_seconds"].as_u64().filter(|left| *left <= 60).unwrap();
+    assert_eq!(
+        listed,
+        json!({"leases": [{"lease": lease, "ttl_seconds": 60, "keys": 2, "remaining_seconds": left}]})
+    );
     let renewed = server.call("POST", &format!("/v1/leases/{lease}/keepalive"), &[], &[]).await;
     assert_eq!(renewed.json(), granted);
     let revoked = server.call("DELETE", &format!("/v1/leases/{lease}"), &[], &[]).await;

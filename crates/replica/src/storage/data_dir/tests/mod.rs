@@ -236,12 +236,12 @@ fn a_newer_layout_is_named() {
     let root = temporary();
     drop(open(root.path()).unwrap());
     let database = Database::open(&root.path().join("data").join("sled")).unwrap();
-    database.put(IDENTITY, &serde_json::json!({ "format": 10, "something": "new" })).unwrap();
+    database.put(IDENTITY, &serde_json::json!({ "format": 11, "something": "new" })).unwrap();
     database.flush().unwrap();
     drop(database);
     let error = open(root.path()).map(|_| ()).unwrap_err();
     assert!(
-        error.to_string().contains("format 10") && error.to_string().contains("newer version"),
+        error.to_string().contains("format 11") && error.to_string().contains("newer version"),
         "{error}"
     );
 }

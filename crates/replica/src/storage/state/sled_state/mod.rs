@@ -21,7 +21,7 @@ use super::{
     Checkpoint, CheckpointStore, Contents, CurrentGeneration, DiskPressure, LiveState, Recorded, StagingArea,
 };
 use crate::kv::View;
-use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, StateView};
+use crate::kv::internal::{COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StateView};
 use crate::kv::internal::{StoredBytes, ValueCache};
 use crate::storage::StorageError;
 use crate::storage::data_dir::{raise_value_layout, value_layout};
@@ -32,7 +32,8 @@ const CURRENT: &str = "current";
 /// Dead records in sled's blocks that are not worth a rewrite, in bytes.
 const REWRITE_FLOOR_BYTES: u64 = 16 << 20;
 /// Every program of such a feature level reads that layout. Below it, a member can still go back to one that does not.
-const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 4] = [
+const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 5] = [
+    (DELTA_LEVEL, ValueLayout::Deltas),
     (COMPRESSION_LEVEL, ValueLayout::Compressed),
     (FeatureLevel(7), ValueLayout::Digests),
     (FeatureLevel(4), ValueLayout::Files),
@@ -286,6 +287,7 @@ impl CheckpointStore for SledStore {
                 StateRecord::Owner(owner) => owner.index <= applied.index,
                 StateRecord::Outcome(outcome) => outcome.index <= applied.index,
                 StateRecord::Access(access) => access.index() <= applied.index,
+                StateRecord::AccessDelta(delta) => delta.index <= applied.index,
             };
             let in_order = is_late || self.generation.push(record)?;
             assert!(in_order, "{} after {:?}", place(record), self.generation.last);
@@ -424,6 +426,7 @@ fn place(record: &StateRecord) -> String {
         StateRecord::Eviction(index) => format!("eviction of the outcome of entry {index}"),
         StateRecord::Outcome(outcome) => format!("outcome of entry {}", outcome.index),
         StateRecord::Access(access) => format!("access control of entry {}", access.index()),
+        StateRecord::AccessDelta(delta) => format!("change of access control of entry {}", delta.index),
     }
 }
 

@@ -1,23 +1,24 @@
 //! `kuberaft du`: key counts and sizes by prefix.
 
+mod measuring;
+
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
-use bytes::Bytes;
 use clap::{Arg, ArgAction, Args, value_parser};
 use indicatif::{BinaryBytes, HumanCount};
-use kuberaft_types::internal::{Column, Table, key_group, on_one_line, text_bytes};
+use kuberaft_types::internal::{Column, Table, on_one_line};
 use serde::Serialize;
 
+use self::measuring::{keep_largest, measure};
 use super::client::{ClientFlags, block_on};
 use super::listing::shown;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
 use crate::client::internal::{QuotaUsage, quota_usage, sizes};
-use crate::client::wire::{KeyEntry, KeySize, Text};
-use crate::client::{ClientError, ClusterClient, Listing};
+use crate::client::wire::Text;
+use crate::client::{ClientError, ClusterClient};
 
 const DETAILS: &str =
     "Groups the keys by the next `/`, largest first. Keys without one are grouped by the start of their
@@ -33,8 +34,10 @@ Examples:
 
 /// Rows for the keys that are directly in one folder, and for the history. One more row has the rest.
 const GROUPS_MAX: usize = 10;
-/// Rows for a folder that was opened without being asked for.
+/// Rows for a folder that was opened without being asked for, or that has too many.
 const OPENED_ROWS_MAX: usize = 30;
+/// A folder with more rows than this holds IDs, and not names that somebody looks for.
+const UNFOLDED_ROWS_MAX: usize = 100;
 /// Each level scans the keys again.
 const OPENED_LEVELS_MAX: usize = 3;
 
@@ -190,77 +193,6 @@ fn show_largest(args: &DuFlags) -> Result<(), CliError> {
     print_table(if args.history { "VERSIONS" } else { "KEYS" }, heading, lines)
 }
 
-async fn measure(cluster: &mut ClusterClient, prefix: Text, depth: u8) -> Result<PrefixUsage, ClientError> {
-    let (mut usage, mut cursor) = (PrefixUsage { prefix, ..PrefixUsage::default() }, None);
-    let mut groups = BTreeMap::<Bytes, GroupUsage>::new();
-    loop {
-        let page = cluster.folders(&usage.prefix.0, cursor.as_deref()).await?;
-        let shared = usage.prefix.0.len();
-        let mut add_to_group = |name: Text, keys: u64, bytes: u64| {
-            let start = name.0.slice_ref(key_group(&name.0, shared));
-            let name = if keys == 1 && !name.0.ends_with(b"/") { name } else { Text(start.clone()) };
-            let group = groups.entry(start.clone()).and_modify(|group| group.name = Text(start));
-            let group = group.or_insert(GroupUsage { name, keys: 0, bytes: 0, opened: None });
-            group.keys += keys;
-            group.bytes += bytes;
-        };
-        for KeySize { entry: KeyEntry { key, .. }, bytes, .. } in page.keys {
-            usage.keys += 1;
-            usage.bytes += bytes;
-            add_to_group(key, 1, bytes);
-        }
-        for folder in page.folders {
-            // In a binary key or in base64, a `/` is a byte like any other.
-            let group = key_group(&folder.prefix.0, shared);
-            let is_binary = text_bytes(&folder.prefix.0[shared..]) < folder.prefix.0.len() - shared;
-            let is_grouped =
-                !group.ends_with(b"/") && (is_binary || folder.count == 1 && group.ends_with(b":"));
-            let inner = match folder.bytes {
-                _ if depth > 1 && !is_grouped => Box::pin(measure(cluster, folder.prefix, depth - 1)).await?,
-                Some(bytes) => {
-                    PrefixUsage { prefix: folder.prefix, keys: folder.count, bytes, ..PrefixUsage::default() }
-                }
-                None => download(cluster, folder.prefix).await?,
-            };
-            usage.keys += inner.keys;
-            usage.bytes += inner.bytes;
-            if is_grouped {
-                add_to_group(inner.prefix, inner.keys, inner.bytes);
-            } else if depth > 0 {
-                usage.prefixes.push(inner);
-            }
-        }
-        cursor = page.cursor;
-        if cursor.is_none() {
-            usage.prefixes.sort_by_key(|inner| Reverse(inner.bytes));
-            usage.groups.extend(groups.into_values().filter(|_| depth > 0));
-            usage.groups.sort_by_key(|group| Reverse(group.bytes));
-            // Small keys fill the memory quota by their number.
-            let mut smaller = usage.groups.split_off(GROUPS_MAX.min(usage.groups.len()));
-            smaller.retain(|group| group.keys > 1 && group.keys > usage.keys / GROUPS_MAX as u64);
-            usage.groups.extend(smaller);
-            return Ok(usage);
-        }
-    }
-}
-
-/// Measures a prefix with more keys than a server scans for one request.
-async fn download(cluster: &mut ClusterClient, prefix: Text) -> Result<PrefixUsage, ClientError> {
-    let listing = Listing { prefix: prefix.0.clone(), limit: Some(10_000), ..Listing::default() };
-    let (mut usage, mut cursor) = (PrefixUsage { prefix, ..PrefixUsage::default() }, None);
-    loop {
-        let page = cluster.list(&listing, cursor.as_deref()).await?;
-        for entry in page.keys {
-            usage.keys += 1;
-            usage.bytes += (entry.key.0.len() + entry.value.map_or(0, |value| value.0.len())) as u64;
-        }
-        cursor = page.cursor;
-        if cursor.is_none() {
-            return Ok(usage);
-        }
-    }
-}
-
 /// Bytes, keys, the name, and the lines below it.
 type UsageRow = (u64, u64, String, Vec<[String; 3]>);
 
@@ -284,7 +216,10 @@ fn rows_of(usage: &PrefixUsage) -> Vec<UsageRow> {
 }
 
 fn lines_below(usage: &PrefixUsage) -> Vec<[String; 3]> {
-    let rows = rows_of(usage);
+    let mut rows = rows_of(usage);
+    if rows.len() > UNFOLDED_ROWS_MAX {
+        keep_largest(&mut rows, OPENED_ROWS_MAX, usage.keys, |(_, keys, ..)| *keys);
+    }
     let sizes = rows.iter().map(|(bytes, keys, ..)| (*bytes, *keys));
     let rest =
         remainder((usage.bytes, usage.keys), sizes, &shown(&usage.prefix.0)).filter(|_| !rows.is_empty());
