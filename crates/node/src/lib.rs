@@ -12,7 +12,9 @@ pub mod credentials;
 pub mod etcd;
 mod ledger;
 pub mod logging;
+mod request_error;
 pub mod service;
+mod settings;
 #[doc(hidden)]
 pub mod source;
 mod traffic;

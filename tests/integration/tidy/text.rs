@@ -33,7 +33,12 @@ const RULES: &[Rule] = &[
     Rule {
         reason: "the lower layers of `node` do not know the upper ones",
         words: &["api::", "service::"],
-        within: &["crates/node/src/credentials/"],
+        within: &[
+            "crates/node/src/credentials/",
+            "crates/node/src/ledger/",
+            "crates/node/src/request_error.rs",
+            "crates/node/src/settings.rs",
+        ],
         except: &[],
         applies_to_tests: false,
     },
@@ -57,7 +62,7 @@ const RULES: &[Rule] = &[
         within: &[
             "crates/core/src/",
             "crates/server/src/server/",
-            "/service/findings.rs",
+            "/service/health/findings.rs",
             "/service/oversight.rs",
         ],
         except: &[

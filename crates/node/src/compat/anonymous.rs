@@ -18,7 +18,7 @@ impl Service {
     /// # Errors
     /// It is malformed or too large, or it was not applied, or that is not known.
     pub async fn write(&self, command: Command, deadline: Instant) -> Result<TxnResult, ServiceError> {
-        self.keys().write(&Permit::default(), command, deadline).await.map_err(released)
+        self.parts_now().keys.write(&Permit::default(), command, deadline).await.map_err(released)
     }
 
     /// As [`Service::write`], for a command that is encoded and within the limits.
@@ -26,7 +26,7 @@ impl Service {
     /// # Errors
     /// It was not applied, or that is not known.
     pub async fn propose(&self, command: Bytes, deadline: Instant) -> Result<TxnResult, ServiceError> {
-        self.keys().propose(&Permit::default(), command, deadline).await.map_err(released)
+        self.parts_now().proposals.propose(&Permit::default(), command, deadline).await.map_err(released)
     }
 
     /// What a transaction reads that changes nothing. It needs no entry of the log.
@@ -39,7 +39,7 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<TxnResult, ServiceError> {
-        self.keys().read_txn(&Permit::default(), txn, consistency, deadline).await.map_err(released)
+        self.parts_now().keys.read_txn(&Permit::default(), txn, consistency, deadline).await.map_err(released)
     }
 
     /// What a key holds at a revision, or now, and the revision of the store.
@@ -53,7 +53,8 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(Option<Row>, Revision), ServiceError> {
-        self.keys()
+        self.parts_now()
+            .keys
             .read(&Permit::default(), Bytes::copy_from_slice(key), at, consistency, deadline)
             .await
             .map_err(released)
@@ -69,7 +70,11 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), ServiceError> {
-        self.keys().range(&Permit::default(), request, consistency, deadline).await.map_err(released)
+        self.parts_now()
+            .keys
+            .range(&Permit::default(), request, consistency, deadline)
+            .await
+            .map_err(released)
     }
 
     /// Grants a lease for `ttl_seconds`, and returns its id: the `wanted` one, or one that nobody can guess.
@@ -82,7 +87,11 @@ impl Service {
         ttl_seconds: u64,
         deadline: Instant,
     ) -> Result<LeaseId, ServiceError> {
-        self.leasing().grant(&Permit::default(), wanted, ttl_seconds, deadline).await.map_err(released)
+        self.parts_now()
+            .leasing
+            .grant(&Permit::default(), wanted, ttl_seconds, deadline)
+            .await
+            .map_err(released)
     }
 
     /// Renews a lease: its time begins again. Returns how many seconds it lives.
@@ -90,7 +99,7 @@ impl Service {
     /// # Errors
     /// The lease has ended, or it was not renewed, or that is not known.
     pub async fn renew_lease(&self, lease: LeaseId, deadline: Instant) -> Result<u64, ServiceError> {
-        self.leasing().renew(&Permit::default(), lease, deadline).await.map_err(released)
+        self.parts_now().leasing.renew(&Permit::default(), lease, deadline).await.map_err(released)
     }
 
     /// Ends a lease. Returns the revision of the store after that, and how many keys were deleted.
@@ -102,7 +111,7 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<(Revision, u64), ServiceError> {
-        self.leasing().revoke(&Permit::default(), lease, deadline).await.map_err(released)
+        self.parts_now().leasing.revoke(&Permit::default(), lease, deadline).await.map_err(released)
     }
 
     /// A lease, and how long it still lives; `None` if there is none with this id.
@@ -114,7 +123,7 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, ServiceError> {
-        self.leasing().get(&Permit::default(), lease, true, deadline).await.map_err(released)
+        self.parts_now().leasing.get(&Permit::default(), lease, true, deadline).await.map_err(released)
     }
 
     /// All leases, by id.
@@ -122,7 +131,7 @@ impl Service {
     /// # Errors
     /// No leader has confirmed the read.
     pub async fn leases(&self, deadline: Instant) -> Result<Vec<Lease>, ServiceError> {
-        self.leasing().list(&Permit::default(), deadline).await.map_err(released)
+        self.parts_now().leasing.list(&Permit::default(), deadline).await.map_err(released)
     }
 
     /// A stream without watchers yet.
@@ -130,7 +139,7 @@ impl Service {
     /// # Errors
     /// There are too many, or no replica runs yet.
     pub fn watch_stream(&self) -> Result<WatchStream, ServiceError> {
-        self.watches().stream(Permit::default()).map_err(released)
+        self.parts_now().watches.stream(Permit::default()).map_err(released)
     }
 
     /// Watches keys, from behind the revision `after` on or, without it, from now on.

@@ -20,7 +20,7 @@ use crate::membership::internal::MemberSilence;
 use crate::membership::{AdminRequest, Administrator};
 use crate::service::{
     Backup, Budget, Caller, DesiredAccess, MaintenanceOps, NATIVE_FORMAT, Permit, Service, Share, Watch,
-    WatchStream, millis,
+    WatchStream, loaded_store, millis,
 };
 use crate::types::{Consistency, LogIndex, NodeId, Revision};
 
@@ -46,7 +46,7 @@ impl Service {
     pub fn start(&self, replica: Handle, administrator: Arc<dyn Administrator>, listen_to: ListenTo) {
         let listen_to = move |member| listen_to(member).map_err(MemberSilence::unexplained).boxed();
         let is_first = self.handle().is_err();
-        self.lifecycle().serve_from(replica, administrator, Arc::new(listen_to));
+        self.serve_from(replica, administrator, Arc::new(listen_to));
         if is_first {
             self.keep_confirming();
         }
@@ -79,7 +79,7 @@ impl Service {
     /// # Errors
     /// `Forbidden`, or `Unauthenticated` if the caller has a token that is not an administrator's.
     pub fn check_administrator(&self, caller: Caller<'_>) -> Result<(), ServiceError> {
-        self.access().require_administrator(caller).map_err(released)
+        self.parts_now().access.require_administrator(caller).map_err(released)
     }
 
     /// At most `entries_max` entries of this node's log from `from` on.
@@ -92,7 +92,7 @@ impl Service {
         entries_max: usize,
         deadline: Instant,
     ) -> Result<LogPage, ServiceError> {
-        self.maintenance().log_page(from, entries_max, deadline).await.map_err(released)
+        self.parts_now().maintenance.log_page(from, entries_max, deadline).await.map_err(released)
     }
 
     /// Counts `events` among the event streams, and ends it when the server stops.
@@ -103,7 +103,7 @@ impl Service {
         &self,
         events: S,
     ) -> Result<impl Stream<Item = S::Item> + Send + use<S>, ServiceError> {
-        self.lifecycle().limit_event_stream(&Holder::default(), events).map_err(released)
+        self.parts_now().local.limit_event_stream(&Holder::default(), events).map_err(released)
     }
 
     /// Runs a read that scans many rows off the I/O threads. `read` may poll its argument, and return `None` once that is
@@ -116,7 +116,7 @@ impl Service {
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        self.keys().run_long_read(&Permit::default(), deadline, read).await.map_err(released)
+        self.parts_now().keys.run_long_read(&Permit::default(), deadline, read).await.map_err(released)
     }
 
     /// Waits until this node holds all that was acknowledged before.
@@ -124,7 +124,7 @@ impl Service {
     /// # Errors
     /// No leader has confirmed it.
     pub async fn catch_up(&self, deadline: Instant) -> Result<(), ServiceError> {
-        self.keys().read_barrier(deadline).await.map_err(released)
+        self.parts_now().local.read_barrier(deadline).await.map_err(released)
     }
 
     /// The state of this node, which may be stale. Waits while a snapshot loads. Apply waits for the guard.
@@ -132,7 +132,7 @@ impl Service {
     /// # Errors
     /// No replica runs yet, or the snapshot is not loaded by `deadline`.
     pub async fn store(&self, deadline: Instant) -> Result<StoreGuard<'_>, ServiceError> {
-        self.keys().loaded_store(deadline).await.map_err(released)
+        loaded_store(self.replica()?, deadline).await.map_err(released)
     }
 
     /// Refuses a key that is empty or too long.
@@ -140,7 +140,7 @@ impl Service {
     /// # Errors
     /// Which of them.
     pub fn check_key(&self, key: &[u8]) -> Result<(), ServiceError> {
-        self.keys().validate_key(key).map_err(released)
+        self.parts_now().keys.validate_key(key).map_err(released)
     }
 
     /// Changes what this process logs, until it ends.
@@ -160,7 +160,8 @@ impl Service {
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, ServiceError> {
         let permit = Permit::default();
-        self.maintenance()
+        self.parts_now()
+            .maintenance
             .snapshot_by(&permit, NATIVE_FORMAT, Consistency::Linearizable, deadline)
             .await
             .map_err(released)
@@ -174,7 +175,7 @@ impl Service {
         &self,
         after: Option<u64>,
     ) -> Result<impl Stream<Item = NextEvent> + Send + use<>, ServiceError> {
-        self.maintenance().follow_events(&Holder::default(), after).map_err(released)
+        self.parts_now().maintenance.follow_events(&Holder::default(), after).map_err(released)
     }
 
     /// Changes members or leaders, wherever the leader is. Returns the index of the entry that did it.
@@ -186,7 +187,7 @@ impl Service {
         request: AdminRequest,
         deadline: Instant,
     ) -> Result<LogIndex, ServiceError> {
-        self.members().change_cluster(request, deadline).await.map_err(released)
+        self.parts_now().members.change_cluster(request, deadline).await.map_err(released)
     }
 
     /// As [`Service::administer`], once and only while this node leads: for what a leader does by itself.
@@ -198,7 +199,7 @@ impl Service {
         request: AdminRequest,
         timeout: Duration,
     ) -> Result<LogIndex, ServiceError> {
-        self.members().change_cluster_here(request, timeout).await.map_err(released)
+        self.parts_now().members.change_cluster_here(request, timeout).await.map_err(released)
     }
 
     /// A member by its name, or by its id in 16 hex digits; an id need not be a member's.
@@ -206,7 +207,7 @@ impl Service {
     /// # Errors
     /// No member is called so, or no replica runs yet.
     pub fn find_member(&self, text: &str) -> Result<NodeId, ServiceError> {
-        self.members().resolve(text).map_err(released)
+        self.parts_now().members.resolve(text).map_err(released)
     }
 
     /// The replica.
@@ -227,7 +228,7 @@ impl Service {
         stays_learner: bool,
         deadline: Instant,
     ) -> Result<NodeId, ServiceError> {
-        self.members().add_reservation(peer_addr, stays_learner, deadline).await.map_err(released)
+        self.parts_now().members.add_reservation(peer_addr, stays_learner, deadline).await.map_err(released)
     }
 
     /// Removes a member or a reservation.
@@ -235,7 +236,7 @@ impl Service {
     /// # Errors
     /// As [`Service::administer`].
     pub async fn remove_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
-        self.members().remove_by_id(id, deadline).await.map_err(released)
+        self.parts_now().members.remove_by_id(id, deadline).await.map_err(released)
     }
 
     /// Changes the address of a member or a reservation.
@@ -248,7 +249,7 @@ impl Service {
         peer_addr: String,
         deadline: Instant,
     ) -> Result<(), ServiceError> {
-        self.members().move_by_id(id, peer_addr, deadline).await.map_err(released)
+        self.parts_now().members.move_by_id(id, peer_addr, deadline).await.map_err(released)
     }
 
     /// Makes a learner a voter.
@@ -256,7 +257,7 @@ impl Service {
     /// # Errors
     /// Its node has not started, or as [`Service::administer`].
     pub async fn promote_member(&self, id: NodeId, deadline: Instant) -> Result<(), ServiceError> {
-        self.members().promote_by_id(id, deadline).await.map_err(released)
+        self.parts_now().members.promote_by_id(id, deadline).await.map_err(released)
     }
 
     /// Makes `desired` the declared access, with one entry if it differs. Returns what changed, for people.
@@ -264,7 +265,7 @@ impl Service {
     /// # Errors
     /// The declaration is refused or was not applied, or that is not known.
     pub async fn declare(&self, desired: &DesiredAccess) -> Result<Vec<String>, ServiceError> {
-        self.access().apply_declaration(desired).await.map_err(released)
+        self.parts_now().users.apply_declaration(desired).await.map_err(released)
     }
 
     /// What another member says of itself from now on.
@@ -272,12 +273,18 @@ impl Service {
     /// # Errors
     /// No replica runs yet.
     pub fn reports_of(&self, member: NodeId) -> Result<MemberReports, ServiceError> {
-        Ok(self.members().listen_to(member).map_err(released)?.map_err(|silence| silence.why).boxed())
+        Ok(self
+            .parts_now()
+            .members
+            .listen_to(member)
+            .map_err(released)?
+            .map_err(|silence| silence.why)
+            .boxed())
     }
 
     /// Logs that a request took `duration` if that is long. `request` says what it asked for, without keys or values.
     pub fn note_duration(&self, request: impl fmt::Display, status: impl fmt::Display, duration: Duration) {
-        self.meters().log_slow(duration, || SlowRequest {
+        self.parts_now().meters.log_slow(duration, || SlowRequest {
             request: request.to_string(),
             status: status.to_string(),
             took_ms: millis(duration),

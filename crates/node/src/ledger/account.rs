@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use tokio::sync::Notify;
 
 use super::{Budget, Holder, Ledger, Resource, Share};
-use crate::service::{ErrorCode, RequestError};
+use crate::request_error::{ErrorCode, RequestError};
 use crate::traffic::WorkTab;
 
 /// What a connection may hold of each resource without a charge: one stream with a long token.

@@ -12,7 +12,7 @@ use super::pools::{Amounts, Pool, Pools};
 use super::total::Total;
 use super::{Holder, Resource};
 use crate::metrics::{Histogram, Metrics, MutexMeter};
-use crate::service::{ErrorCode, RequestError};
+use crate::request_error::{ErrorCode, RequestError};
 use crate::types::SMALL_REQUEST_BYTES;
 
 /// A resource of which clients take shares. Those who wait take turns, and a reserve serves those who hold little.

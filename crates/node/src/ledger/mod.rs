@@ -26,7 +26,7 @@ pub use table::limits_table;
 pub(crate) use table::{Resource, STREAM_MEMORY_BYTES};
 
 use crate::metrics::Metrics;
-use crate::service::ServiceSettings;
+use crate::settings::ServiceSettings;
 use account::StrangerAccounts;
 use budget::Usage;
 use total::Total;

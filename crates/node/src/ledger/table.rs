@@ -5,7 +5,7 @@ use std::num::NonZero;
 use std::thread::available_parallelism;
 
 use super::Holder;
-use crate::service::ServiceSettings;
+use crate::settings::ServiceSettings;
 
 /// `--stream-memory` until a port names it. It is enough for more than 10,000 streams.
 pub(crate) const STREAM_MEMORY_BYTES: usize = 96 << 20;

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::service::ServiceSettings;
+use crate::settings::ServiceSettings;
 
 /// What the flags give at a memory limit of 1 GiB. Smaller flags must not lower the limits that have no flag.
 const LIMIT_BYTES_MIN: usize = 336 << 20;

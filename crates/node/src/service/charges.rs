@@ -1,23 +1,31 @@
 //! Charges requests to the [ledger](crate::ledger).
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{ChargeOps, Permit, RequestError};
+use super::local::LocalReplica;
+use super::{Permit, RequestError};
 use crate::kv::Txn;
 use crate::kv::access::requirements;
-use crate::ledger::{Holder, Resource, Share};
+use crate::ledger::{Budget, Holder, Resource, Share};
 
 /// What an operation or a compare takes once it is decoded, with its result. It may be a few bytes in the request.
 const TXN_PART_BYTES: usize = 256;
 /// The charges of its stream and its body cover a transaction with this many parts.
 const FREE_TXN_PARTS: usize = 32;
 
-impl ChargeOps<'_> {
+/// Charges requests for their memory.
+pub(crate) struct ChargeOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) answer_memory: Budget,
+}
+
+impl ChargeOps {
     /// Charges for memory that a request has already. Waiting would keep it allocated, so this fails at once.
-    pub(crate) fn hold(self, holder: &Holder, bytes: usize) -> Result<Share, RequestError> {
-        let budget = self.0.budget(Resource::Streams);
+    pub(crate) fn hold(&self, holder: &Holder, bytes: usize) -> Result<Share, RequestError> {
+        let budget = self.local.budget(Resource::Streams);
         if bytes == 0 {
             Ok(Share::default())
         } else {
@@ -25,7 +33,7 @@ impl ChargeOps<'_> {
         }
     }
 
-    pub(super) fn hold_txn(self, permit: &Permit, txn: &Txn) -> Result<Share, RequestError> {
+    pub(super) fn hold_txn(&self, permit: &Permit, txn: &Txn) -> Result<Share, RequestError> {
         let mut parts = 0_usize;
         let Ok(()) = requirements::<Infallible>(txn, &mut |_| {
             parts += 1;
@@ -37,16 +45,16 @@ impl ChargeOps<'_> {
     /// Takes `bytes` of the memory for responses. While it waits, the response is charged for the `own_bytes` that it does
     /// not share with the store.
     pub(crate) async fn response_share(
-        self,
+        &self,
         holder: &Holder,
         bytes: usize,
         own_bytes: usize,
         deadline: Instant,
     ) -> Result<Share, RequestError> {
-        if let Some(share) = self.0.answer_memory.take_if_free(holder, bytes) {
+        if let Some(share) = self.answer_memory.take_if_free(holder, bytes) {
             return Ok(share);
         }
         let _waiting = self.hold(holder, own_bytes)?;
-        self.0.answer_memory.acquire(holder, bytes, deadline).await
+        self.answer_memory.acquire(holder, bytes, deadline).await
     }
 }

@@ -1,16 +1,21 @@
 //! Leases: keys that are deleted when nobody renews them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use kuberaft_core::internal::WitnessedTime;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
-use super::access::permit::Permit;
-use super::audit::{AuditLevel, Subject};
-use super::{ErrorCode, LeaseOps, RequestError, random_id};
+use super::access::AccessOps;
+use super::audit::{AuditLevel, AuditOps, Subject};
+use super::follow::FollowOps;
+use super::keys::{KeyOps, check_ttl};
+use super::local::{LocalReplica, started};
+use super::proposals::ProposalOps;
+use super::random::random_id;
+use super::{ErrorCode, Permit, RequestError};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use crate::kv::access::{AccessChange, Need, Right};
@@ -19,9 +24,6 @@ use crate::kv::{
 };
 use crate::ledger::{Budget, Holder, Share};
 use crate::types::{self, Consistency, LeaseId, Revision};
-
-/// Longest time to live that can be asked for, as in etcd: 285 years.
-pub const LEASE_SECONDS_MAX: u64 = 9_000_000_000;
 
 /// Time between two looks for leases that have ended.
 const COUNT_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,10 +53,21 @@ struct Renewal {
     done: oneshot::Sender<Result<(), RequestError>>,
 }
 
-impl LeaseOps<'_> {
+/// Grants, renews and revokes leases.
+pub(crate) struct LeaseOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) audit: Arc<AuditOps>,
+    pub(super) proposals: Arc<ProposalOps>,
+    pub(super) following: Arc<FollowOps>,
+    pub(super) access: Arc<AccessOps>,
+    pub(super) keys: Arc<KeyOps>,
+    pub(super) state: Arc<OnceLock<LeaseKeeper>>,
+}
+
+impl LeaseOps {
     /// Grants a lease for `ttl_seconds`, and returns its id: the `wanted` one, or one that nobody can guess.
     pub(crate) async fn grant(
-        self,
+        &self,
         permit: &Permit,
         wanted: Option<LeaseId>,
         ttl_seconds: u64,
@@ -66,13 +79,13 @@ impl LeaseOps<'_> {
             // Positive also as a signed number, as etcd's clients have it.
             _ => LeaseId((random_id()? >> 1).max(1)),
         };
-        self.0.keys().write(permit, Action::Grant { lease, ttl_seconds }.into(), deadline).await?;
+        self.keys.write(permit, Action::Grant { lease, ttl_seconds }.into(), deadline).await?;
         Ok(lease)
     }
 
     /// Renews a lease: its time begins again. Returns how many seconds it lives.
     pub(crate) async fn renew(
-        self,
+        &self,
         permit: &Permit,
         lease: LeaseId,
         deadline: Instant,
@@ -82,38 +95,37 @@ impl LeaseOps<'_> {
 
     /// Renews several leases with one entry. Returns, for each of them, how many seconds it lives.
     pub(crate) async fn renew_all(
-        self,
+        &self,
         permit: &Permit,
         leases: &[LeaseId],
         deadline: Instant,
     ) -> Vec<Result<u64, RequestError>> {
         let need = |lease| Need::LeaseKeys(Right::Write, lease);
-        if let Err(error) = self.0.audit().await_room(permit, deadline).await {
+        if let Err(error) = self.audit.await_room(permit, deadline).await {
             return vec![Err(error); leases.len()];
         }
         // A holder that has stayed behind a fence must learn that it has lost its locks.
         let unexpired = self
-            .0
-            .access()
+            .access
             .check_unexpired(permit, deadline)
             .await
-            .and_then(|()| self.0.following().check_current(&self.0.handle()?.access()));
+            .and_then(|()| self.following.check_current(&self.local.handle()?.access()));
         let mut results: Vec<_> =
             leases.iter().map(|lease| unexpired.clone().and(check_id(*lease)).map(|()| 0)).collect();
         let lines: Vec<_> = leases
             .iter()
-            .map(|lease| self.0.audit().begin(permit, AuditLevel::All, Subject::Lease(*lease)))
+            .map(|lease| self.audit.begin(permit, AuditLevel::All, Subject::Lease(*lease)))
             .collect();
         // The entry is shared with other clients and names none, so apply cannot check it.
-        if self.0.access().is_enabled() || self.0.access().is_required() {
+        if self.local.is_auth_enabled() || self.access.is_required() {
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
-                let checking = self.0.access().readable(permit, need(*lease), Consistency::Stale, deadline);
+                let checking = self.access.readable(permit, need(*lease), Consistency::Stale, deadline);
                 *result = Box::pin(checking).await.map(|_| 0);
             }
         }
         let allowed = leases.iter().zip(&results).filter(|(_, result)| result.is_ok());
         let allowed: Vec<_> = allowed.map(|(lease, _)| *lease).collect();
-        let forwarded = match self.0.following().follower().filter(|_| !allowed.is_empty()) {
+        let forwarded = match self.following.follower().filter(|_| !allowed.is_empty()) {
             Some(follower) => Box::pin(follower.renew(&allowed, deadline)).await.transpose(),
             None => None,
         };
@@ -126,16 +138,18 @@ impl LeaseOps<'_> {
             }
         } else if !allowed.is_empty() {
             let renewing = async {
-                self.0.oversight.check_fit()?;
-                self.0.running()?.leases.renew(permit.holder(), allowed, deadline).await?;
+                self.local.oversight.check_fit()?;
+                started(&self.state, &self.local.oversight)?
+                    .renew(permit.holder(), allowed, deadline)
+                    .await?;
                 // The entry is applied here.
-                self.0.keys().loaded_store(deadline).await
+                self.local.loaded_store(deadline).await
             };
             let store = renewing.await;
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
                 *result = store.as_ref().map_err(Clone::clone).and_then(|store| {
-                    self.0.access().judge(store, permit, need(*lease))?;
-                    self.0.following().check_current(store)?;
+                    self.access.judge(store, permit, need(*lease))?;
+                    self.following.check_current(store)?;
                     store.lease(*lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
                 });
             }
@@ -148,20 +162,20 @@ impl LeaseOps<'_> {
 
     /// Ends a lease. Returns the revision of the store after that, and how many keys were deleted.
     pub(crate) async fn revoke(
-        self,
+        &self,
         permit: &Permit,
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<(Revision, u64), RequestError> {
         check_id(lease)?;
-        let result = self.0.keys().write(permit, Action::Revoke(lease).into(), deadline).await?;
+        let result = self.keys.write(permit, Action::Revoke(lease).into(), deadline).await?;
         Ok((result.revision, deleted_by(&result)))
     }
 
     /// Ends the leases without keys that live at least `seconds_min`, and returns their number. Apply chooses them, so no key that
     /// is attached meanwhile can be lost.
     pub(crate) async fn revoke_empty(
-        self,
+        &self,
         permit: &Permit,
         seconds_min: u64,
         deadline: Instant,
@@ -169,21 +183,21 @@ impl LeaseOps<'_> {
         let change = AccessChange::RevokeEmptyLeases(seconds_min);
         let (text, work) = (change.to_string(), Work::Access(change));
         let submission = Submission { principal: Some(permit.principal.clone()), shown: Vec::new(), work };
-        let line = self.0.audit().begin(permit, AuditLevel::Admin, Subject::Change(&text, &[]));
-        let result = self.0.keys().propose(permit, submission.encode(), deadline).await;
+        let line = self.audit.begin(permit, AuditLevel::Admin, Subject::Change(&text, &[]));
+        let result = self.proposals.propose(permit, submission.encode(), deadline).await;
         line.end(result.as_ref().map(|result| Some(result.revision)));
         Ok(deleted_by(&result?))
     }
 
     /// Returns how long each of the listed `leases` still lives, unless this is a secondary, which does not count down.
     pub(crate) async fn remaining_seconds(
-        self,
+        &self,
         leases: &[Lease],
         deadline: Instant,
     ) -> Result<Vec<Option<u64>>, RequestError> {
-        let view = self.0.keys().loaded_store(deadline).await?.view();
+        let view = self.local.loaded_store(deadline).await?.view();
         let counts = view.access().follow().following().is_none();
-        let timer = self.0.running()?.leases.timer();
+        let timer = started(&self.state, &self.local.oversight)?.timer();
         let left = |lease: &Lease| {
             counts.then(|| timer.remaining(lease.record().id, &view).unwrap_or_default().as_secs())
         };
@@ -192,21 +206,21 @@ impl LeaseOps<'_> {
 
     /// A lease, and how long it still lives; `None` if there is none with this id. The caller says whether it `shows_keys`.
     pub(crate) async fn get(
-        self,
+        &self,
         permit: &Permit,
         lease: LeaseId,
         shows_keys: bool,
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, RequestError> {
         let need = if shows_keys { Need::LeaseKeys(Right::Read, lease) } else { Need::AnyUser };
-        let view = self.0.keys().current(deadline).await?.view();
-        let checked = self.0.access().judge(&view, permit, need);
-        self.0.audit().note_read(permit, Subject::Lease(lease), checked.as_ref().map(|()| view.revision()));
+        let view = self.following.current(deadline).await?.view();
+        let checked = self.access.judge(&view, permit, need);
+        self.audit.note_read(permit, Subject::Lease(lease), checked.as_ref().map(|()| view.revision()));
         checked?;
-        if self.0.following().follower().is_some() && view.access().follow().fences.is_empty() {
-            self.0.following().check_current(&view)?;
+        if self.following.follower().is_some() && view.access().follow().fences.is_empty() {
+            self.following.check_current(&view)?;
         }
-        if let Some(follower) = self.0.following().follower()
+        if let Some(follower) = self.following.follower()
             && let Some(mut found) = Box::pin(follower.leases(&view, Some(lease), deadline)).await?
         {
             return Ok(found
@@ -214,24 +228,24 @@ impl LeaseOps<'_> {
                 .map(|lease| (lease.clone(), Duration::from_secs(lease.record().remaining_seconds))));
         }
         let view = self.after_promotion(view, permit, need, deadline).await?;
-        let remaining = self.0.running()?.leases.timer().remaining(lease, &view);
+        let remaining = started(&self.state, &self.local.oversight)?.timer().remaining(lease, &view);
         // Behind a fence, the standby still needs the granted TTL.
         let remaining = remaining
-            .map(|left| if self.0.following().check_current(&view).is_ok() { left } else { Duration::ZERO });
+            .map(|left| if self.following.check_current(&view).is_ok() { left } else { Duration::ZERO });
         Ok(view.lease(lease).cloned().zip(remaining))
     }
 
     /// All leases, by id.
-    pub(crate) async fn list(self, permit: &Permit, deadline: Instant) -> Result<Vec<Lease>, RequestError> {
-        let view = self.0.keys().current(deadline).await?.view();
-        let checked = self.0.access().judge(&view, permit, Need::AllLeases);
-        self.0.audit().note_read(permit, Subject::None, checked.as_ref().map(|()| view.revision()));
+    pub(crate) async fn list(&self, permit: &Permit, deadline: Instant) -> Result<Vec<Lease>, RequestError> {
+        let view = self.following.current(deadline).await?.view();
+        let checked = self.access.judge(&view, permit, Need::AllLeases);
+        self.audit.note_read(permit, Subject::None, checked.as_ref().map(|()| view.revision()));
         checked?;
         // A fenced cluster lists them, because its standby copies them once more.
         if view.access().follow().fences.is_empty() {
-            self.0.following().check_current(&view)?;
+            self.following.check_current(&view)?;
         }
-        if let Some(follower) = self.0.following().follower()
+        if let Some(follower) = self.following.follower()
             && let Some(found) = Box::pin(follower.leases(&view, None, deadline)).await?
         {
             return Ok(found);
@@ -241,7 +255,7 @@ impl LeaseOps<'_> {
 
     /// A view from before the promotion may lack leases.
     async fn after_promotion(
-        self,
+        &self,
         view: View,
         permit: &Permit,
         need: Need<'_>,
@@ -250,23 +264,12 @@ impl LeaseOps<'_> {
         if view.access().follow().following().is_none() {
             return Ok(view);
         }
-        Ok(Box::pin(self.0.access().readable(permit, need, Consistency::Linearizable, deadline))
-            .await?
-            .view())
+        Ok(Box::pin(self.access.readable(permit, need, Consistency::Linearizable, deadline)).await?.view())
     }
 }
 
 fn deleted_by(result: &TxnResult) -> u64 {
     if let Some(OpResult::Delete { deleted, .. }) = result.results.first() { *deleted } else { 0 }
-}
-
-/// Refuses a time to live that is out of range.
-pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), RequestError> {
-    if (1..=LEASE_SECONDS_MAX).contains(&ttl_seconds) {
-        return Ok(());
-    }
-    let what = format!("a lease TTL must be 1 to {LEASE_SECONDS_MAX} seconds");
-    Err(RequestError::new(ErrorCode::Invalid, what))
 }
 
 pub(crate) fn no_lease() -> RequestError {

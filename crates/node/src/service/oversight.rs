@@ -121,6 +121,11 @@ impl Oversight {
         }
     }
 
+    /// Records that the node has found a leader since it started.
+    pub(super) fn establish(&self) {
+        self.had_leader.store(true, Ordering::Relaxed);
+    }
+
     pub(super) fn complete(&self) {
         self.is_complete.store(true, Ordering::Release);
     }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Service, TXN_OPS_MAX};
 use crate::types::NodeId;
 
 /// For how long this node has been connected to a member, if it is.
@@ -38,11 +37,5 @@ impl Default for RuleSettings {
     }
 }
 
-impl Service {
-    /// The same service with other limits than the defaults.
-    #[must_use]
-    pub fn with_rules(mut self, rules: RuleSettings, connected_for: ConnectedFor) -> Self {
-        self.members.connected_for = Some(connected_for);
-        Self { rules, ..self }
-    }
-}
+/// Operations that a transaction may have, as in etcd.
+pub const TXN_OPS_MAX: usize = 128;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use kuberaft_core::internal::MemberState;
 
-use super::{Administration, JoinRules, ListenToMember, MemberAddress, Service, ServiceSettings};
+use super::members::ListenToMember;
+use super::{Administration, JoinRules, MemberAddress, Service, ServiceSettings};
 use crate::driver::MemoryReplica;
 use crate::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
 use crate::metrics::Metrics;
@@ -53,14 +54,14 @@ impl Service {
     #[cfg(test)]
     pub(crate) fn join_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));
-        self.lifecycle().start_with(replica.handle.clone(), administrator, no_members(), false);
+        self.start_with(replica.handle.clone(), administrator, no_members(), false);
         self.keep_confirming();
     }
 
     /// Serves from `replica`, which is to be kept.
     pub fn start_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));
-        self.lifecycle().start_with(replica.handle.clone(), administrator, no_members(), true);
+        self.start_with(replica.handle.clone(), administrator, no_members(), true);
         self.oversight.publish(Arc::new(MemberState {
             confirmed: Some(crate::driver::now()),
             ..MemberState::default()

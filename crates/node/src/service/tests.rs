@@ -1,8 +1,8 @@
 //! Limits, refusals, deadlines and who may ask for what, whatever the protocol.
 
 use std::pin::pin;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use crate::ledger::Holder;
 use crate::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, JoinOrigin, ToLeader,
 };
-use crate::types::{Consistency, LogIndex, LogTime, Revision};
+use crate::types::{Consistency, LogIndex, LogTime, NodeId, Revision};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -303,7 +303,7 @@ async fn through_a_follower(mut answers: Vec<AdminOutcome>) -> (Result<LogIndex,
     let leader = Arc::new(FakeLeader(Mutex::new((answers, Vec::new()))));
     let to_leader = Arc::clone(&leader) as _;
     let administration = Administration { to_leader, ..Administration::alone(&replica) };
-    service.lifecycle().serve_from(replica.handle.clone(), Arc::new(administration), sample::no_members());
+    service.serve_from(replica.handle.clone(), Arc::new(administration), sample::no_members());
     let change = Change { remove: vec![NodeId(3)], ..Change::default() };
     let outcome =
         service.members().change_cluster(AdminRequest::Change { change, expected: None }, soon()).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{ErrorCode, RequestError, Service};
+use super::{ErrorCode, RequestError};
 
 /// How long a request may take.
 #[derive(Clone, Copy, Debug)]
@@ -16,21 +16,11 @@ pub struct Time {
     pub request_timeout: Duration,
 }
 
-impl Service {
-    /// The time of a request that began at `started`. Its client can only shorten it, by what it `asked` for.
-    #[must_use]
-    pub fn time(&self, started: Instant, asked: Option<Duration>) -> Time {
-        let request_timeout = self.settings.request_timeout;
-        Time { started, asked: asked.filter(|asked| *asked < request_timeout), request_timeout }
-    }
-
-    /// Waiting has no deadline, but each read or write on the way has one.
-    pub(super) fn step_deadline(&self) -> Instant {
-        self.time(Instant::now(), None).deadline()
-    }
-}
-
 impl Time {
+    pub(super) fn new(started: Instant, asked: Option<Duration>, request_timeout: Duration) -> Self {
+        Self { started, asked: asked.filter(|asked| *asked < request_timeout), request_timeout }
+    }
+
     /// When a request that came at once must be answered.
     #[must_use]
     pub fn deadline(&self) -> Instant {

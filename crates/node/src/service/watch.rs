@@ -2,17 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use super::access::permit::Permit;
-use super::audit::{AuditLevel, Subject};
+use super::access::AccessOps;
+use super::audit::{AuditLevel, AuditOps, Subject};
 use super::keys::history::compacted;
-use super::{RequestError, Service, WatchOps};
+use super::local::{LocalReplica, started};
+use super::meters::MeterOps;
+use super::{Permit, RequestError};
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
 use crate::kv::access::{Need, Principal};
@@ -95,27 +97,41 @@ pub struct Watch {
     keys: Keys,
 }
 
-impl WatchOps<'_> {
+/// Opens watches.
+pub(crate) struct WatchOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) meters: Arc<MeterOps>,
+    pub(super) audit: Arc<AuditOps>,
+    pub(super) access: Arc<AccessOps>,
+    pub(super) state: Arc<OnceLock<Arc<Watchers>>>,
+}
+
+impl WatchOps {
+    /// Counts the open watchers by client and keys.
+    pub(super) fn census(&self) -> TrafficTables {
+        self.state.get().map(|watchers| watchers.census()).unwrap_or_default()
+    }
+
     /// A stream without watchers yet. Each delivery checks `permit` again.
-    pub(crate) fn stream(self, permit: Permit) -> Result<WatchStream, RequestError> {
-        let running = self.0.running()?;
-        let turn = self.0.budget(Resource::WatchStreams).try_acquire(permit.holder(), 1)?;
+    pub(crate) fn stream(&self, permit: Permit) -> Result<WatchStream, RequestError> {
+        let replica = self.local.handle()?;
+        let turn = self.local.budget(Resource::WatchStreams).try_acquire(permit.holder(), 1)?;
         Ok(WatchStream {
-            watchers: Arc::clone(&running.watchers),
-            replica: running.replica.clone(),
+            watchers: Arc::clone(started(&self.state, &self.local.oversight)?),
+            replica: replica.clone(),
             ready: Arc::new(ReadyWatchers {
                 trace: permit.trace.clone(),
                 principal: permit.principal.clone(),
                 ..ReadyWatchers::default()
             }),
             permit,
-            traffic: Arc::clone(&self.0.meters.traffic),
-            is_auth_required: self.0.access().is_required(),
+            traffic: Arc::clone(&self.meters.state.traffic),
+            is_auth_required: self.access.is_required(),
             ids: BTreeMap::new(),
             last: None,
             looks: 0,
             begins: BTreeSet::new(),
-            draining: self.0.lifecycle.draining.subscribe(),
+            draining: self.local.state.draining.subscribe(),
             memory: Share::default(),
             _turn: turn,
         })
@@ -123,25 +139,25 @@ impl WatchOps<'_> {
 
     /// Checks that `permit` may watch `keys`, and that this node knows what "from now on" means, before a watcher is added.
     pub(crate) async fn check(
-        self,
+        &self,
         permit: &Permit,
         keys: &Keys,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         permit.trace.note(|notes| notes.read(keys, 0));
-        self.0.lifecycle().await_state(deadline).await?;
-        self.0.audit().await_room(permit, deadline).await?;
-        let checked = match self.0.access().check_unexpired(permit, deadline).await {
-            Ok(()) => self.0.access().check(permit, Need::Watch(keys), deadline).await,
+        self.local.await_state(deadline).await?;
+        self.audit.await_room(permit, deadline).await?;
+        let checked = match self.access.check_unexpired(permit, deadline).await {
+            Ok(()) => self.access.check(permit, Need::Watch(keys), deadline).await,
             expired => expired,
         };
-        self.0.audit().note(permit, AuditLevel::All, Subject::Read(keys), checked.as_ref().map(|()| None));
+        self.audit.note(permit, AuditLevel::All, Subject::Read(keys), checked.as_ref().map(|()| None));
         checked
     }
 
     /// Watches keys, from behind the revision `after` on or, without it, from now on.
     pub(crate) async fn watch(
-        self,
+        &self,
         permit: &Permit,
         keys: Keys,
         after: Option<Revision>,
@@ -479,10 +495,10 @@ impl Watch {
     }
 
     /// As [`Watch::next_changes`], with a line in the audit log if the watch loses its permission.
-    pub(crate) async fn next_audited(&mut self, service: &Service) -> Result<Option<Delivery>, RequestError> {
+    pub(crate) async fn next_audited(&mut self, audit: &AuditOps) -> Result<Option<Delivery>, RequestError> {
         self.next_changes()
             .await
-            .inspect_err(|error| service.audit().note_cancelled(self.permit(), Some(&self.keys), error))
+            .inspect_err(|error| audit.note_cancelled(self.permit(), Some(&self.keys), error))
     }
 
     /// Waits for the next changes. `None` when the server stops. Dropping the future loses nothing.

@@ -27,7 +27,7 @@ use crate::driver::{self, Change, ReplicaStatus};
 use crate::membership::latch::{self, Latch};
 use crate::membership::{AdminRequest, Pod, is_majority_on_one_node};
 use crate::service::Service;
-use crate::service::internal::{MemberOps, RequestError, oversight};
+use crate::service::internal::{RequestError, oversight, parts};
 use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Reason of the Event that says what a rollout waits for.
@@ -90,7 +90,7 @@ impl Controller {
                 () = wake.notified() => {}
                 Some(_) = changes.next() => {}
             }
-            let status = MemberOps(&self.service).status().ok();
+            let status = parts(&self.service).members.status().ok();
             if !status.as_ref().is_some_and(|status| replica_facts(status).leads()) {
                 self.step_back();
             }
@@ -152,7 +152,7 @@ impl Controller {
         let Some(set) = self.kube.stateful_set().await? else { return Ok(self.warn(&Course::IDLE)) };
         let view = self.kube.release_view(&set, &before.configuration).await?;
         // The reads may have taken seconds.
-        let Ok(status) = MemberOps(&self.service).status() else { return Ok(Course::RETRY) };
+        let Ok(status) = parts(&self.service).members.status() else { return Ok(Course::RETRY) };
         let replica = replica_facts(&status);
         let course = self.steering.decide(driver::now(), &view, &replica, &oversight(&self.service).state());
         let pause = self.warn(&course);
@@ -210,7 +210,7 @@ impl Controller {
         let members = replica.configuration.members();
         let names: Vec<_> = change.remove.iter().map(|id| members[id].name.clone()).collect();
         let request = AdminRequest::Change { change, expected: Some(expected) };
-        match MemberOps(&self.service).change_cluster_here(request, CHANGE_TIMEOUT).await {
+        match parts(&self.service).members.change_cluster_here(request, CHANGE_TIMEOUT).await {
             Ok(_) => {
                 let note =
                     format!("removed {}: scaled to {} replicas", names.join(", "), view.workload.replicas);
@@ -387,7 +387,7 @@ impl Controller {
 
     async fn hand_over(&self, what: &'static str, to: NodeId) {
         let request = AdminRequest::Transfer { to: Some(to) };
-        if let Err(error) = MemberOps(&self.service).change_cluster_here(request, CHANGE_TIMEOUT).await {
+        if let Err(error) = parts(&self.service).members.change_cluster_here(request, CHANGE_TIMEOUT).await {
             report(what, &error);
         }
     }

@@ -29,8 +29,7 @@ use crate::replica::RetentionSettings;
 use crate::replica::internal::{heed, set_trailing_bytes};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
-use crate::service::internal::{FollowOps, LifecycleOps, MeterOps};
-use crate::service::internal::{keep_following, oversight, own_traffic};
+use crate::service::internal::{oversight, parts, serve_from};
 use crate::service::{Administration, JoinRules};
 use crate::storage::data_dir::internal::{recorded_contacts, recorded_repairs};
 use crate::storage::files::OsFiles;
@@ -275,7 +274,7 @@ impl Joining {
         let announcing = tasks
             .spawn("announcement", ready::announce(Arc::clone(service), config.advertise_peer_addr.clone()));
         let (refuse, refused) = tokio::sync::watch::channel(false);
-        let follower = keep_following(Arc::clone(service));
+        let follower = Arc::clone(&parts(service).following).keep_following();
         let following = tasks.spawn("follower", async move {
             follower.await;
             refuse.send_replace(true);
@@ -377,7 +376,7 @@ impl Joining {
         };
         launch_on_disk(recovered, host, &limits, &|handle, inbox| {
             if let Some(seeder) = &self.seeder {
-                FollowOps(&self.listening.service).set_source(
+                parts(&self.listening.service).following.set_source(
                     handle.clone(),
                     Arc::clone(&seeder.source),
                     config.is_verify_interval_set,
@@ -434,11 +433,12 @@ impl Joining {
             },
         });
         let own = Arc::clone(service);
-        serve_traffic(&self.peer_service, Box::new(move || own_traffic(Arc::clone(&own))));
+        serve_traffic(&self.peer_service, Box::new(move || Arc::clone(&parts(&own).top).own_traffic()));
         let others = peers.clone();
-        MeterOps(service).gather_traffic_by(Box::new(move |member| member_traffic(others.clone(), member)));
+        parts(service).top.gather_traffic_by(Box::new(move |member| member_traffic(others.clone(), member)));
         let others = peers.clone();
-        LifecycleOps(service).serve_from(
+        serve_from(
+            service,
             handle.clone(),
             administration,
             Arc::new(move |member| member_reports(&others, member)),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::service::Service;
-use crate::service::internal::{LifecycleOps, MemberOps, RequestError};
+use crate::service::internal::{RequestError, parts};
 use crate::types::Address;
 
 /// Longest wait for the read with which a change of the address begins.
@@ -20,10 +20,10 @@ const RETRIES_MAX: usize = 240;
 /// Waits until the node is ready, and logs it. The text is etcd's, as test suites look for it. To be dropped when the node
 /// stops: it keeps the replica until then, or until clients are served and its address is recorded.
 pub(super) async fn announce(service: Arc<Service>, peer_addr: Option<Address>) {
-    LifecycleOps(&service).until_ready().await;
+    parts(&service).health.until_ready().await;
     // Before the first client, who may add a member.
     let mut recorded = record_address(&service, peer_addr.as_ref()).await;
-    LifecycleOps(&service).complete_start();
+    parts(&service).local.complete_start();
     tracing::info!("ready to serve client requests");
     if let Err(error) = notify_systemd() {
         tracing::warn!(%error, "cannot tell systemd that this node is ready (NOTIFY_SOCKET)");
@@ -44,10 +44,13 @@ pub(super) async fn announce(service: Arc<Service>, peer_addr: Option<Address>) 
 
 /// The founder of a restored, imported or seeded cluster has no address yet. New members need it, and so does `recover`.
 async fn record_address(service: &Service, address: Option<&Address>) -> Result<(), RequestError> {
-    let status = MemberOps(service).status()?;
+    let status = parts(service).members.status()?;
     let is_missing = status.configuration.member(status.node_id).is_some_and(|own| own.peer_addr.is_none());
     let Some(address) = address.filter(|_| is_missing) else { return Ok(()) };
-    MemberOps(service).move_by_id(status.node_id, address.to_string(), Instant::now() + READ_TIMEOUT).await
+    parts(service)
+        .members
+        .move_by_id(status.node_id, address.to_string(), Instant::now() + READ_TIMEOUT)
+        .await
 }
 
 /// `sd_notify(3)`. A name that begins with `@` is in the abstract namespace.

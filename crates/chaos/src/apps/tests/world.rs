@@ -7,7 +7,7 @@ use std::time::Duration;
 use kuberaft_core::internal::MemberState;
 use kuberaft_node::api::http::internal::MemoryPort;
 use kuberaft_node::driver::internal::MemoryCluster;
-use kuberaft_node::service::internal::{oversight, plant_leaving_by_creation};
+use kuberaft_node::service::internal::{oversight, parts, plant_leaving_by_creation};
 use kuberaft_node::service::{Service, ServiceSettings};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split};
 use tokio::sync::watch;
@@ -92,7 +92,7 @@ impl World {
                 let service = Service::sample(ServiceSettings::default());
                 service.start_on(locked(&self.cluster).restart(at));
                 if self.bug == Some(Bug::EndedCallDeletesItsKey) {
-                    plant_leaving_by_creation(&service);
+                    plant_leaving_by_creation(&parts(&service).queues);
                 }
                 *member = Some((Arc::clone(&service), MemoryPort::new(&service)));
             }

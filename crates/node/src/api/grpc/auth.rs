@@ -14,7 +14,7 @@ use crate::etcd::{authpb, etcdserverpb as pb};
 use crate::kv::Keys;
 use crate::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
 use crate::kv::internal::{role_named, user_named};
-use crate::service::{AccessOps, RequestError};
+use crate::service::{RequestError, UserOps};
 use crate::types::Password;
 
 type Reply<M> = Result<M, Status>;
@@ -22,7 +22,7 @@ type Reply<M> = Result<M, Status>;
 impl Call {
     /// Makes a change, and returns the header of its response.
     async fn change_access(&self, change: AccessChange) -> Result<Option<pb::ResponseHeader>, Status> {
-        self.header(self.service.access().change(&self.permit, change, self.deadline()).await?)
+        self.header(self.service.users().change(&self.permit, change, self.deadline()).await?)
     }
 
     /// The hash of `password` or, if that is empty, the one that the client has made.
@@ -31,9 +31,9 @@ impl Call {
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
         if password.is_empty() && !hashed.is_empty() {
-            return Ok(AccessOps::given_hash(BASE64_STANDARD.decode(hashed).ok())?);
+            return Ok(UserOps::given_hash(BASE64_STANDARD.decode(hashed).ok())?);
         }
-        Ok(self.service.access().hash_password(&Password::new(password), deadline).await?)
+        Ok(self.service.users().hash_password(&Password::new(password), deadline).await?)
     }
 }
 
@@ -90,7 +90,7 @@ impl Call {
 
     pub(super) async fn user_get(&self, request: pb::AuthUserGetRequest) -> Reply<pb::AuthUserGetResponse> {
         let pb::AuthUserGetRequest { name } = request;
-        let visible = self.service.access().visible(&self.permit, self.deadline()).await?;
+        let visible = self.service.users().visible(&self.permit, self.deadline()).await?;
         if !visible.shows_user(&name) {
             return Err(self.service.access().deny(&self.permit).into());
         }
@@ -101,7 +101,7 @@ impl Call {
     }
 
     pub(super) async fn user_list(&self, _: pb::AuthUserListRequest) -> Reply<pb::AuthUserListResponse> {
-        let visible = self.service.access().visible(&self.permit, self.deadline()).await?;
+        let visible = self.service.users().visible(&self.permit, self.deadline()).await?;
         let users = visible.users().map(|(name, _)| name.clone()).collect();
         Ok(pb::AuthUserListResponse { header: self.header(visible.view.revision())?, users })
     }
@@ -157,7 +157,7 @@ impl Call {
 
     pub(super) async fn role_get(&self, request: pb::AuthRoleGetRequest) -> Reply<pb::AuthRoleGetResponse> {
         let pb::AuthRoleGetRequest { role: name } = request;
-        let visible = self.service.access().visible(&self.permit, self.deadline()).await?;
+        let visible = self.service.users().visible(&self.permit, self.deadline()).await?;
         if !visible.shows_role(&name) {
             return Err(self.service.access().deny(&self.permit).into());
         }
@@ -170,7 +170,7 @@ impl Call {
     }
 
     pub(super) async fn role_list(&self, _: pb::AuthRoleListRequest) -> Reply<pb::AuthRoleListResponse> {
-        let visible = self.service.access().visible(&self.permit, self.deadline()).await?;
+        let visible = self.service.users().visible(&self.permit, self.deadline()).await?;
         let roles = visible.roles().map(|(name, _)| name.clone()).collect();
         Ok(pb::AuthRoleListResponse { header: self.header(visible.view.revision())?, roles })
     }

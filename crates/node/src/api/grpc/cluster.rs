@@ -124,7 +124,7 @@ impl Call {
 
     pub(super) async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse, Status> {
         if request.linearizable {
-            self.service.keys().read_barrier(self.deadline()).await?;
+            self.service.local().read_barrier(self.deadline()).await?;
         }
         let members = self.members()?;
         Ok(MemberListResponse { header: self.members_header()?, members })

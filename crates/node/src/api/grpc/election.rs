@@ -15,7 +15,7 @@ use crate::types::Revision;
 
 impl Call {
     async fn next_leader(&self, observer: &mut ElectionObserver) -> Result<LeaderResponse, Status> {
-        let leader = observer.next(&self.service).await?;
+        let leader = observer.next(self.service.queues()).await?;
         Ok(LeaderResponse {
             header: self.header(leader.mod_revision())?,
             kv: Some(key_value(&leader, false)),

@@ -39,7 +39,7 @@ impl Call {
     async fn fences(&self, asked: (AlarmAction, AlarmType), id: u64) -> Result<Vec<AlarmMember>, Status> {
         let raised = self.service.handle()?.access().access().follow().fences.clone();
         let change = async |change| {
-            self.service.following().change(&self.permit, change, self.deadline()).await.map(|()| vec![id])
+            self.service.promotion().change(&self.permit, change, self.deadline()).await.map(|()| vec![id])
         };
         let ids = match asked {
             (AlarmAction::Get, AlarmType::None | AlarmType::Corrupt) => raised,
@@ -57,7 +57,7 @@ impl Call {
 
     /// Serves [`ACCESS_CALL`](crate::source::ACCESS_CALL).
     pub(super) async fn access_for_standby(&self, (): (), deadline: Instant) -> Result<LateMessage, Status> {
-        self.service.keys().read_barrier(deadline).await?;
+        self.service.local().read_barrier(deadline).await?;
         let encoded = self.service.handle()?.access().access().encode().into();
         self.service.access().require_root(&self.permit, deadline).await?;
         LateMessage::of(&AccessResponse { encoded }).framed()
@@ -70,19 +70,19 @@ impl Call {
             self.service.access().require_root(&self.permit, self.deadline()).await?;
         }
         // `etcdctl endpoint health` is a linearizable read and this call. Its user may stop the next voter afterwards.
-        self.service.lifecycle().await_promotion(self.deadline()).await?;
-        self.service.lifecycle().check_place()?;
+        self.service.local().await_promotion(self.deadline()).await?;
+        self.service.local().check_place()?;
         let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
             return Err(Status::invalid_argument("unknown alarm action or type"));
         };
         if wanted == AlarmType::Corrupt {
             // A standby relies on this list, so it must not be stale for lack of a quorum.
-            self.service.keys().read_barrier(self.deadline()).await?;
+            self.service.local().read_barrier(self.deadline()).await?;
         }
         let mut members = self.service.access().latest(self.deadline()).await?.access().alarms().clone();
         let own = self.service.health().space_alarms().into_iter().next();
         let change = async |change| {
-            let changed = self.service.access().change(&self.permit, change, self.deadline()).await;
+            let changed = self.service.users().change(&self.permit, change, self.deadline()).await;
             changed.map(|_| BTreeSet::from([member_id]))
         };
         let fences = self.fences((action, wanted), member_id).await?;
@@ -148,7 +148,7 @@ impl Call {
     }
 
     pub(super) async fn hash_kv(&self, request: HashKvRequest) -> Result<HashKvResponse, Status> {
-        let view = self.service.keys().loaded_store(self.deadline()).await?.view();
+        let view = self.service.local().loaded_store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
         let (at, named) = match u64::try_from(request.revision) {
             Ok(0) | Err(_) => (now, false),

@@ -62,7 +62,7 @@ impl CallTerms {
             tokio::select! {
                 biased;
                 () = deadline => deadline_exceeded(),
-                () = service.lifecycle().stopping(), if is_open_ended => refuse(STOPPED),
+                () = service.local().stopping(), if is_open_ended => refuse(STOPPED),
                 error = service.health().leader_lost(), if is_open_ended && self.requires_leader => error.into(),
             }
         })

@@ -195,7 +195,7 @@ impl WatchCall {
     /// have been compacted long ago.
     fn prepare_resumption(&mut self) -> Result<(), Status> {
         // The revisions of a node in the wrong cluster say nothing about the one where the client resumes.
-        if self.api.service.lifecycle().check_place().is_err() {
+        if self.api.service.local().check_place().is_err() {
             return Ok(());
         }
         let (revision, synced) = self.stream.synced();

@@ -44,7 +44,7 @@ pub(super) async fn whoami(call: &Call, request: Request) -> HttpResult {
     (report.enabled, report.auth_revision) = (access.is_enabled(), access.revision());
     (report.method, report.root) =
         (call.permit.method().as_str().into(), *call.permit.principal() == Principal::Member);
-    if let Some((leases, outcomes)) = call.service.keys().holdings_of(&call.permit) {
+    if let Some((leases, outcomes)) = call.service.proposals().holdings_of(&call.permit) {
         let usage = report.usage.get_or_insert_default();
         (usage.leases, usage.max_leases) = (leases.held, leases.limit);
         (usage.outcome_bytes, usage.max_outcome_bytes) = (outcomes.held, outcomes.limit);
@@ -80,7 +80,7 @@ pub(super) async fn check(call: &Call, request: Request) -> HttpResult {
     };
     let allowed = call
         .service
-        .access()
+        .users()
         .would_allow(&call.permit, user.as_deref(), (rights, &asked.keys), deadline)
         .await?;
     Ok(json(&CheckReport { allowed }))
@@ -89,7 +89,7 @@ pub(super) async fn check(call: &Call, request: Request) -> HttpResult {
 /// `GET /v1/auth/users`.
 pub(super) async fn users(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.access().visible(&call.permit, deadline).await?;
+    let visible = call.service.users().visible(&call.permit, deadline).await?;
     let users = visible.users().map(|(name, user)| {
         let mut entry = UserEntry::default();
         (entry.name, entry.roles) = (name.clone(), user.roles().iter().cloned().collect());
@@ -102,7 +102,7 @@ pub(super) async fn users(call: &Call, request: Request) -> HttpResult {
 /// `GET /v1/auth/roles`.
 pub(super) async fn roles(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.access().visible(&call.permit, deadline).await?;
+    let visible = call.service.users().visible(&call.permit, deadline).await?;
     let roles = visible.roles().map(|(name, role)| {
         let mut entry = RoleEntry::default();
         (entry.name, entry.declared) = (name.clone(), role.is_declared());
@@ -115,7 +115,7 @@ pub(super) async fn roles(call: &Call, request: Request) -> HttpResult {
 /// `GET /v1/auth/quotas`.
 pub(super) async fn quotas(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.access().visible(&call.permit, deadline).await?;
+    let visible = call.service.users().visible(&call.permit, deadline).await?;
     let quotas = visible.quotas().map(|TenantUsage { name, quota, bytes, keys }| {
         let mut entry = QuotaEntry::default();
         entry.quota = QuotaLimits::new(name, &quota.prefix, quota.bytes_max, quota.keys_max);
@@ -155,7 +155,7 @@ pub(super) async fn change(call: &Call, request: Request) -> HttpResult {
         AccessRequest::DeleteQuota { name } => AccessChange::DeleteQuota(name),
         _ => return Err(Problem::bad_request("this node does not support the requested change")),
     };
-    call.service.access().change(&call.permit, change, deadline).await?;
+    call.service.users().change(&call.permit, change, deadline).await?;
     Ok(json(&AccessChangeReport::default()))
 }
 
@@ -163,7 +163,7 @@ async fn hash(service: &Service, password: &Password, deadline: Instant) -> Resu
     if password.expose().is_empty() {
         return Err(Problem::bad_request("the password is empty"));
     }
-    Ok(service.access().hash_password(password, deadline).await?)
+    Ok(service.users().hash_password(password, deadline).await?)
 }
 
 /// `PUT /v1/auth/declared`. It takes as long as its passwords take to hash.
@@ -173,6 +173,6 @@ pub(super) async fn declare(call: &Call, request: Request) -> HttpResult {
     let desired = desired_access(&parse(&received.bytes)?).map_err(Problem::bad_request)?;
     drop(received);
     let mut report = AccessChangeReport::default();
-    report.changes = call.service.access().declare(&call.permit, &desired, is_dry_run).await?;
+    report.changes = call.service.users().declare(&call.permit, &desired, is_dry_run).await?;
     Ok(json(&report))
 }

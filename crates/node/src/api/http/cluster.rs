@@ -73,7 +73,7 @@ pub(super) fn events(call: &Call, request: &Request) -> HttpResult {
     let reports = ClusterReports::new(Arc::clone(&call.service));
     let next = |mut reports: ClusterReports| async move { Some((reports.next().await, reports)) };
     let events =
-        call.service.lifecycle().limit_event_stream(call.permit.holder(), stream::unfold(reports, next))?;
+        call.service.local().limit_event_stream(call.permit.holder(), stream::unfold(reports, next))?;
     let events = events.map(|report| Ok::<_, Infallible>(Event::default().data(report)));
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }

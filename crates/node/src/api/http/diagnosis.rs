@@ -7,7 +7,7 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
 use crate::client::internal::ChangesFrom;
-use crate::service::{ChangeQuery, cluster_traffic};
+use crate::service::ChangeQuery;
 use crate::traffic::LEADERS;
 
 const ROWS: u64 = 10;
@@ -21,8 +21,12 @@ fn limit(parameters: &Parameters, most: usize) -> Result<usize, Problem> {
 pub(super) async fn top(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["limit", "timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
-    json_held(call, &cluster_traffic(&call.service, limit(&parameters, LEADERS)?, deadline).await, deadline)
-        .await
+    json_held(
+        call,
+        &call.service.top().cluster_traffic(limit(&parameters, LEADERS)?, deadline).await,
+        deadline,
+    )
+    .await
 }
 
 pub(super) async fn sizes(call: &Call, request: Request) -> HttpResult {

@@ -81,8 +81,8 @@ fn unknown(service: &Service) -> Vec<&'static str> {
     let has_run = metrics.raft_election_timeout_seconds.get() > 0.0;
     let groups: [(bool, &[&str]); 7] = [
         (has_run, OF_REPLICA),
-        (service.lifecycle().check_state().is_ok(), OF_STATE),
-        (service.lifecycle().has_caught_up(), OF_PROGRESS),
+        (service.local().check_state().is_ok(), OF_STATE),
+        (service.local().has_caught_up(), OF_PROGRESS),
         (metrics.raft_term.get() > 0, &["kuberaft_raft_term"]),
         (metrics.storage_bytes.get() > 0, &["kuberaft_storage_bytes"]),
         (metrics.kv_quota_bytes.get() > 0, &["kuberaft_kv_quota_bytes"]),
@@ -126,7 +126,7 @@ fn of_cluster(service: &Service) -> ClusterMetrics {
             }
         }
     }
-    if service.lifecycle().has_caught_up()
+    if service.local().has_caught_up()
         && let (Some(status), Some(rollback)) = service.members().status_and_rollback()
     {
         let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);

@@ -45,7 +45,7 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let leases = call.service.leasing().list(&call.permit, deadline).await?;
     let remaining = call.service.leasing().remaining_seconds(&leases, deadline).await?;
-    let shows = call.service.keys().shows_lease_user(&call.permit);
+    let shows = call.service.access().shows_lease_user(&call.permit);
     let entry = |(lease, seconds): (&crate::kv::Lease, Option<u64>)| {
         let record = lease.record();
         let mut listed = ListedLease::from(LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds });

@@ -138,7 +138,7 @@ impl HttpRoutes {
     ) -> HttpResult {
         let service = &self.service;
         // The handler parses the query. Only the wait for a state is long enough to need the client's timeout before that.
-        let timeout = head.uri.query().filter(|_| !service.access().knows_access()).and_then(timeout_in);
+        let timeout = head.uri.query().filter(|_| !service.local().knows_access()).and_then(timeout_in);
         let terms =
             CallTerms { kind: operation.kind, started: record.started, timeout, requires_leader: false };
         let mut call = admit(service, operation, (head.method.as_str(), &head), terms, &record.trace).await?;

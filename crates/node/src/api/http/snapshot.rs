@@ -16,7 +16,7 @@ use super::{Call, HttpResult};
 use crate::client::internal::X_CLUSTER;
 use crate::client::wire::X_REVISION;
 use crate::driver::internal::wall_time;
-use crate::service::{Backup, archive_pages};
+use crate::service::Backup;
 
 /// The member's clock.
 const X_TIME: HeaderName = HeaderName::from_static("x-kuberaft-time");
@@ -49,7 +49,8 @@ pub(super) async fn archive(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     // Read before the barrier, so that the first page has all that was acknowledged by this time.
     let time = rfc3339(wall_time());
-    let pages = archive_pages(call.service.clone(), call.permit.clone(), parameters.from, deadline).await?;
+    let pages =
+        call.service.maintenance().archive_pages(call.permit.clone(), parameters.from, deadline).await?;
     let body = Body::from_stream(pages.map(Ok::<_, Infallible>));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (X_TIME, time)], body)
         .into_response())

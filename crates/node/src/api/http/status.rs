@@ -85,7 +85,7 @@ pub(super) fn check(service: &Service, request: &Request) -> HttpResult {
         ),
         ("/readyz", "non_learner") => {
             let is_voter = status.is_some_and(|status| status.configuration.is_voter(status.node_id));
-            reason(!is_voter || service.lifecycle().awaits_promotion(), "this node is not a voter")
+            reason(!is_voter || service.local().awaits_promotion(), "this node is not a voter")
         }
         _ => return Err(Problem::not_found("no such check")),
     };
@@ -118,13 +118,13 @@ pub(super) async fn health(call: &Call, request: Request) -> HttpResult {
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
         None if has("serializable=true") => {
-            call.service.lifecycle().check_state().err().map_or_else(String::new, failure)
+            call.service.local().check_state().err().map_or_else(String::new, failure)
         }
         None if !call.service.health().has_leader() => "RAFT NO LEADER".into(),
         None if !unfit.is_empty() => unfit.into(),
         None => {
             let read = tokio::select! {
-                read = call.service.keys().read_barrier(call.time(None).deadline()) => read,
+                read = call.service.local().read_barrier(call.time(None).deadline()) => read,
                 error = call.service.oversight.unfit() => Err(error),
             };
             read.map_or_else(failure, |()| call.service.health().reasons_now().join("; "))

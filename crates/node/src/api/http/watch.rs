@@ -114,7 +114,7 @@ impl EventFeed {
         if self.changes.is_empty() {
             self.changes = VecDeque::new();
             let delivered = tokio::select! {
-                delivered = timeout(self.interval, self.watch.next_audited(&self.service)) => delivered,
+                delivered = timeout(self.interval, self.watch.next_audited(self.service.audit())) => delivered,
                 Ok(()) = self.stop_notice.changed() => return Ok(Some(progress(&self.watch))),
             };
             match delivered {

@@ -48,9 +48,9 @@ pub(in crate::api) async fn admit(
     mut terms: CallTerms,
     trace: &RequestTrace,
 ) -> Result<Call, RequestError> {
-    if operation.waits_for >= StartWait::Readiness && service.lifecycle().is_starting() {
+    if operation.waits_for >= StartWait::Readiness && service.local().is_starting() {
         let longest = terms.timeout.map_or(START_WAIT_MAX, |timeout| timeout.min(START_WAIT_MAX));
-        Box::pin(service.lifecycle().await_start(terms.started + longest)).await.map_err(|error| {
+        Box::pin(service.health().await_start(terms.started + longest)).await.map_err(|error| {
             RequestError {
                 failure: if error.failure == RequestFailure::WriteTurnedAway {
                     error.failure
@@ -68,7 +68,7 @@ pub(in crate::api) async fn admit(
     }
     let deadline = service.time(terms.started, terms.timeout).deadline();
     if operation.waits_for == StartWait::Replica {
-        service.lifecycle().await_replica(deadline).await;
+        service.local().await_replica(deadline).await;
     }
     let credentials = Credentials {
         is_for_stream: operation.takes_stream,

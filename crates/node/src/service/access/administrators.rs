@@ -3,19 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use clap::ValueEnum;
-
-use crate::service::{AccessOps, ErrorCode, RequestError};
-
-/// Where requests of administrators are taken from.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum AdminAccess {
-    /// From loopback, and from administrators that show who they are.
-    #[default]
-    Loopback,
-    /// From everywhere.
-    Network,
-}
+use super::AccessOps;
+use crate::service::{AdminAccess, ErrorCode, RequestError};
 
 /// Whether a bearer token is an administrator's.
 pub type VerifyToken = Arc<dyn Fn(&str) -> bool + Send + Sync>;
@@ -45,13 +34,13 @@ impl Caller<'_> {
     }
 }
 
-impl AccessOps<'_> {
+impl AccessOps {
     /// Lets only administrators pass.
     ///
     /// # Errors
     /// `Forbidden`, or `Unauthenticated` if the caller has a token that is not an administrator's.
-    pub(crate) fn require_administrator(self, caller: Caller<'_>) -> Result<(), RequestError> {
-        let is_open = self.0.settings.admin_access == AdminAccess::Network;
+    pub(crate) fn require_administrator(&self, caller: Caller<'_>) -> Result<(), RequestError> {
+        let is_open = self.local.settings.admin_access == AdminAccess::Network;
         if is_open || caller.is_local || caller.is_certified {
             return Ok(());
         }
@@ -62,7 +51,7 @@ impl AccessOps<'_> {
                  opens it to all clients";
             return Err(RequestError::new(ErrorCode::Forbidden, detail));
         };
-        match self.0.auth.members_token() {
+        match self.auth.members_token() {
             Some(verify) if verify(token) => Ok(()),
             _ => {
                 let detail = "the bearer token is not an administrator token";

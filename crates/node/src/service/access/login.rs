@@ -6,13 +6,15 @@ use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::permit::{AuthMethod, Permit};
+use super::AccessOps;
+use super::administrators::Caller;
 use crate::credentials::{AccountRefusal, Busy, Jws, Login, SignedToken, TokenKind, unix_seconds};
 use crate::kv::access::{AccessChange, AccessError, Principal, User};
 use crate::kv::internal::{is_ahead_of_restored, user_named};
 use crate::ledger::{ConnectionAccount, Holder, Resource};
 use crate::service::audit::{AuditLevel, Subject};
-use crate::service::{AccessOps, Caller, ErrorCode, RequestError};
+use crate::service::permit::AuthMethod;
+use crate::service::{ErrorCode, Permit, RequestError};
 use crate::types::Password;
 
 /// Longer tokens are refused unread.
@@ -53,10 +55,10 @@ fn identity_of(Login { name, kind, revision, .. }: Login) -> (Principal, AuthMet
     (Principal::User { name, login: revision }, method)
 }
 
-impl AccessOps<'_> {
+impl AccessOps {
     /// Who sends a request, or why its credentials are not valid.
     pub(super) async fn authenticate(
-        self,
+        &self,
         permit: &Permit,
         credentials: &Credentials<'_>,
         deadline: Instant,
@@ -79,34 +81,34 @@ impl AccessOps<'_> {
 
     /// Fails if the token with which a stream was opened has expired since.
     pub(in crate::service) async fn check_unexpired(
-        self,
+        &self,
         permit: &Permit,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         match &permit.token {
-            Some(token) if self.is_enabled() => {
+            Some(token) if self.local.is_auth_enabled() => {
                 self.authenticate_token(permit, token, deadline).await.map(drop)
             }
             _ => Ok(()),
         }
     }
 
-    async fn authenticate_token(self, permit: &Permit, token: &str, deadline: Instant) -> Identified {
+    async fn authenticate_token(&self, permit: &Permit, token: &str, deadline: Instant) -> Identified {
         if let Some(login) =
-            self.0.auth.tokens.get(token, unix_seconds(), self.0.auth.settings.token_ttl.as_secs())
+            self.auth.tokens.get(token, unix_seconds(), self.auth.settings.token_ttl.as_secs())
         {
             return Ok(identity_of(login));
         }
-        if self.0.auth.members_token().is_some_and(|is_members| is_members(token)) {
+        if self.auth.members_token().is_some_and(|is_members| is_members(token)) {
             return Ok((Principal::Member, AuthMethod::MembersSecret));
         }
         let login = Box::pin(self.verify_token(permit, token, deadline)).await?;
-        self.0.auth.tokens.add(token, &login, unix_seconds());
+        self.auth.tokens.add(token, &login, unix_seconds());
         Ok(identity_of(login))
     }
 
     async fn verify_token(
-        self,
+        &self,
         permit: &Permit,
         token: &str,
         deadline: Instant,
@@ -115,10 +117,10 @@ impl AccessOps<'_> {
             return Err(invalid_token("it is longer than 16 KiB"));
         }
         if let Some(token) = SignedToken::parse(token) {
-            let replica = self.0.handle()?;
+            let replica = self.local.handle()?;
             // Another member may have registered its key just now.
-            if !replica.access().access().trusts(&token.signer) && self.0.has_quorum() {
-                self.0.keys().read_barrier(deadline).await?;
+            if !replica.access().access().trusts(&token.signer) && self.local.has_quorum() {
+                self.local.read_barrier(deadline).await?;
             }
             if !replica.access().access().trusts(&token.signer) {
                 return Err(invalid_token("it was not signed by a member of this cluster"));
@@ -128,18 +130,18 @@ impl AccessOps<'_> {
         let parsed = Jws::parse(token)
             .ok_or_else(|| invalid_token("it is neither a member-issued token nor a JWT"))?;
         if parsed.names_user() {
-            let jwt = self.0.auth.settings.jwt.as_ref();
+            let jwt = self.auth.settings.jwt.as_ref();
             let jwt = jwt.ok_or_else(|| invalid_token("this node runs without --auth-token jwt"))?;
             let login = jwt.verify(&parsed, unix_seconds()).map_err(invalid_token)?;
             return self.check_issued_here(&login, parsed.is_from_member(), deadline).await.map(|()| login);
         }
-        let accounts = self.0.auth.service_accounts.get();
+        let accounts = self.auth.service_accounts.get();
         let accounts =
             accounts.ok_or_else(|| invalid_token("this node runs without --service-account-audience"))?;
         // Anyone can make up a token that costs the API server a review.
         let _place = if accounts.needs_blind_review(&parsed) {
             Some(
-                self.0
+                self.local
                     .budget(Resource::PasswordChecks)
                     .acquire(&Holder::Address(permit.network()), 1, deadline)
                     .await?,
@@ -156,37 +158,36 @@ impl AccessOps<'_> {
     /// Refuses a JWT of an auth revision that this cluster has not reached, if a member has issued it or the cluster was restored.
     /// Only the leader knows the latest revision.
     async fn check_issued_here(
-        self,
+        &self,
         login: &Login,
         is_from_member: bool,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        let replica = self.0.handle()?;
+        let replica = self.local.handle()?;
         let is_ahead = || {
             let (view, revision) = (replica.access(), login.revision.unwrap_or(0));
             is_from_member && revision > view.access().revision()
                 || is_ahead_of_restored(view.access(), revision)
         };
         if is_ahead() {
-            self.0.keys().read_barrier(deadline).await?;
+            self.local.read_barrier(deadline).await?;
         }
         if is_ahead() { Err(invalid_token("it was issued by another cluster")) } else { Ok(()) }
     }
 
     /// A password comes with each request here, so the leader is asked only before a refusal.
     async fn authenticate_basic(
-        self,
+        &self,
         permit: &Permit,
         name: &str,
         password: &Password,
         deadline: Instant,
     ) -> Identified {
-        let replica = self.0.handle()?;
+        let replica = self.local.handle()?;
         let mut verified = self.verify_password(permit, name, password, deadline).await;
-        if verified.is_err() && self.0.has_quorum() {
+        if verified.is_err() && self.local.has_quorum() {
             let before = replica.access().access_index();
-            if self.0.keys().read_barrier(deadline).await.is_ok() && replica.access().access_index() != before
-            {
+            if self.local.read_barrier(deadline).await.is_ok() && replica.access().access_index() != before {
                 verified = self.verify_password(permit, name, password, deadline).await;
             }
         }
@@ -195,26 +196,25 @@ impl AccessOps<'_> {
 
     /// Returns the auth revision at which `password` is this user's.
     async fn verify_password(
-        self,
+        &self,
         permit: &Permit,
         name: &str,
         password: &Password,
         deadline: Instant,
     ) -> Result<u64, RequestError> {
-        let view = self.0.handle()?.access();
+        let view = self.local.handle()?.access();
         if !view.access().is_enabled() {
             return Err(AccessError::NotEnabled.into());
         }
         let hash = user_named(view.access(), name).map(User::password_hash);
-        let mut attempt = self.0.audit().begin_attempt(permit, hash.and(Some(name)));
+        let mut attempt = self.audit.begin_attempt(permit, hash.and(Some(name)));
         let checking = async {
             let hash = hash.map(|hash| hash.ok_or(AccessError::NoPassword)).transpose()?;
             match self
-                .0
                 .auth
                 .passwords
                 .verify(
-                    (permit.network(), self.0.meters().payer(permit)),
+                    (permit.network(), self.meters.payer(permit)),
                     (password, hash),
                     &attempt.has_missed,
                     deadline,
@@ -224,7 +224,7 @@ impl AccessOps<'_> {
                 Ok(true) => Ok(()),
                 Ok(false) => Err(AccessError::WrongPassword.into()),
                 Err(Busy) => {
-                    self.0.budget(Resource::PasswordChecks).count_refusal();
+                    self.local.budget(Resource::PasswordChecks).count_refusal();
                     let from = Holder::Address(permit.network());
                     let detail = format!(
                         "too many password checks are queued (password_checks): one runs at a time for {from}"
@@ -239,45 +239,51 @@ impl AccessOps<'_> {
 
     /// Verifies a password, and returns a token for its user.
     pub(crate) async fn login(
-        self,
+        &self,
         permit: &Permit,
         name: &str,
         password: &Password,
         deadline: Instant,
     ) -> Result<String, RequestError> {
         // etcd's clients repeat a login by the rule for writes.
-        self.0.oversight.check_fit_to_write()?;
+        self.local.oversight.check_fit_to_write()?;
         self.latest(deadline).await?;
         let revision = self.verify_password(permit, name, password, deadline).await?;
         let (mut permit, user) =
             (permit.clone(), Principal::User { name: name.into(), login: Some(revision) });
         permit.holder = self.claim(&user, permit.connection.as_ref());
-        self.0.audit().await_room(&permit, deadline).await?;
-        let line = self.0.audit().begin(&permit, AuditLevel::All, Subject::Login(name));
+        self.audit.await_room(&permit, deadline).await?;
+        let line = self.audit.begin(&permit, AuditLevel::All, Subject::Login(name));
         let issued = self.issue_token(name, revision, deadline).await;
         line.end(issued.as_ref().map(|_| None));
         issued
     }
 
-    async fn issue_token(self, name: &str, revision: u64, deadline: Instant) -> Result<String, RequestError> {
-        if let Some(jwt) = self.0.auth.settings.jwt.clone() {
+    async fn issue_token(
+        &self,
+        name: &str,
+        revision: u64,
+        deadline: Instant,
+    ) -> Result<String, RequestError> {
+        if let Some(jwt) = self.auth.settings.jwt.clone() {
             // An RSA signature takes a millisecond.
             let name = name.to_owned();
             let token =
                 spawn_blocking(move || jwt.issue(&name, revision, unix_seconds())).await.ok().flatten();
             return Ok(token.ok_or(AccessError::VerifyOnly)?);
         }
-        let (replica, key) = (self.0.handle()?, self.0.auth.signer.key());
+        let (replica, key) = (self.local.handle()?, self.auth.signer.key());
         let is_registered = || replica.access().access().trusts(&key);
         if !is_registered() {
-            let _alone = self.0.auth.registering.lock().await;
+            let _alone = self.auth.registering.lock().await;
             if !is_registered() {
-                self.propose_change(&Permit::member(), AccessChange::TrustSigner(key), deadline).await?;
+                self.proposals
+                    .propose_change(&Permit::member(), AccessChange::TrustSigner(key), deadline)
+                    .await?;
             }
         }
         // The clock counts whole seconds, of which the present one has begun.
-        let expires =
-            unix_seconds().saturating_add(self.0.auth.settings.token_ttl.as_secs()).saturating_add(1);
-        Ok(self.0.auth.signer.issue(replica.identity().0, name, revision, expires))
+        let expires = unix_seconds().saturating_add(self.auth.settings.token_ttl.as_secs()).saturating_add(1);
+        Ok(self.auth.signer.issue(replica.identity().0, name, revision, expires))
     }
 }

@@ -1,18 +1,24 @@
 //! Who asks, and what they may do. Here is how a node authenticates clients, and the state that it keeps for that.
 
 pub(super) mod administrators;
-mod differences;
-pub(super) mod explain;
+mod authorize;
 pub(super) mod login;
-pub(super) mod permit;
-pub(super) mod users;
 
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use super::{AccessOps, AuditLog, Service, VerifyToken};
+use tokio::time::Instant;
+
+use self::administrators::VerifyToken;
+use super::audit::AuditOps;
+use super::follow::FollowOps;
+use super::local::LocalReplica;
+use super::meters::MeterOps;
+use super::proposals::ProposalOps;
+use super::{Permit, RequestError};
 use crate::credentials::{JwtSettings, Passwords, ServiceAccounts, TokenSigner, VerifiedTokens};
-use crate::kv::access::{Need, Principal};
+use crate::kv::View;
+use crate::kv::access::{AccessError, Need, Principal};
 use crate::ledger::{ConnectionAccount, Holder, Ledger, Resource};
 
 /// How a node authenticates clients.
@@ -39,14 +45,14 @@ impl Default for AuthSettings {
 }
 
 pub(super) struct Authenticator {
-    settings: AuthSettings,
-    passwords: Arc<Passwords>,
+    pub(super) settings: AuthSettings,
+    pub(super) passwords: Arc<Passwords>,
     signer: TokenSigner,
     /// Held while the signer's key is proposed.
     registering: tokio::sync::Mutex<()>,
     tokens: VerifiedTokens,
-    service_accounts: OnceLock<Arc<ServiceAccounts>>,
-    members_token: RwLock<Option<VerifyToken>>,
+    pub(super) service_accounts: OnceLock<Arc<ServiceAccounts>>,
+    pub(super) members_token: RwLock<Option<VerifyToken>>,
 }
 
 impl Authenticator {
@@ -72,28 +78,38 @@ impl Authenticator {
     }
 
     /// Returns the test for a token that is derived from the members' secret.
-    fn members_token(&self) -> Option<VerifyToken> {
+    pub(super) fn members_token(&self) -> Option<VerifyToken> {
         self.members_token.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl AccessOps<'_> {
+/// Finds out who asks, and what they may do.
+pub(crate) struct AccessOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) meters: Arc<MeterOps>,
+    pub(super) audit: Arc<AuditOps>,
+    pub(super) proposals: Arc<ProposalOps>,
+    pub(super) following: Arc<FollowOps>,
+    pub(super) auth: Arc<Authenticator>,
+}
+
+impl AccessOps {
     /// Whether keys are refused while authentication is disabled.
-    pub(super) fn is_required(self) -> bool {
-        self.0.auth.settings.is_required
+    pub(super) fn is_required(&self) -> bool {
+        self.auth.settings.is_required
     }
 
-    fn needs_credentials(self) -> bool {
-        self.0.auth.settings.is_required || self.is_enabled()
+    fn needs_credentials(&self) -> bool {
+        self.auth.settings.is_required || self.local.is_auth_enabled()
     }
 
-    pub(crate) fn open_account(self) -> Arc<ConnectionAccount> {
-        ConnectionAccount::open(&self.0.ledger, self.needs_credentials())
+    pub(crate) fn open_account(&self) -> Arc<ConnectionAccount> {
+        ConnectionAccount::open(&self.local.ledger, self.needs_credentials())
     }
 
     /// Returns who is charged for the requests of `principal`, and gives it their connection.
-    fn claim(self, principal: &Principal, connection: Option<&Arc<ConnectionAccount>>) -> Holder {
-        let view = self.0.running.get().map(|running| running.replica.access());
+    fn claim(&self, principal: &Principal, connection: Option<&Arc<ConnectionAccount>>) -> Holder {
+        let view = self.local.state.running.get().map(|running| running.replica.access());
         let holder = match (principal, view.filter(|view| view.access().is_enabled())) {
             (Principal::Member, _) => Holder::Members,
             (Principal::User { name, .. }, Some(view))
@@ -102,7 +118,7 @@ impl AccessOps<'_> {
                 let is_root = view.authorize(principal, Need::Root).is_ok();
                 if is_root { Holder::Administrator(Arc::clone(name)) } else { Holder::User(Arc::clone(name)) }
             }
-            (_, None) if !self.0.auth.settings.is_required => {
+            (_, None) if !self.auth.settings.is_required => {
                 connection.map_or_else(Holder::default, |connection| Holder::Connection(connection.id()))
             }
             _ => Holder::Strangers,
@@ -114,37 +130,39 @@ impl AccessOps<'_> {
     }
 
     /// Whether keys are refused until authentication is enabled here. A follower cannot enable it: it has its source's users.
-    pub(crate) fn awaits_auth(self) -> bool {
-        let is_own = self.0.handle().is_ok_and(|replica| !replica.access().access().follow().is_passive());
-        self.0.auth.settings.is_required && is_own && !self.is_enabled()
+    pub(crate) fn awaits_auth(&self) -> bool {
+        let is_own =
+            self.local.handle().is_ok_and(|replica| !replica.access().access().follow().is_passive());
+        self.auth.settings.is_required && is_own && !self.local.is_auth_enabled()
     }
-}
 
-impl Service {
-    /// The same service with other settings than the defaults, and with an audit log.
-    #[must_use]
-    pub fn with_auth(self, settings: AuthSettings, audit: AuditLog) -> Self {
-        let members_token = self.auth.members_token().into();
-        Self {
-            auth: Authenticator { members_token, ..Authenticator::new(settings, &self.ledger) },
-            audit,
-            ..self
+    /// Returns a test of whether `permit` may learn that a lease is a certain user's.
+    pub(crate) fn shows_lease_user(&self, permit: &Permit) -> impl Fn(&str) -> bool {
+        let is_root = self.is_root(permit);
+        move |user| is_root || matches!(permit.principal(), Principal::User { name, .. } if **name == *user)
+    }
+
+    /// Users and roles as of now or, without a quorum, as this node has them. Clients must be able to log in and see a
+    /// node's status during an outage.
+    pub(crate) async fn latest(&self, deadline: Instant) -> Result<Arc<View>, RequestError> {
+        let replica = self.local.handle()?;
+        self.local.await_state(deadline).await?;
+        if self.local.has_quorum() {
+            self.local.read_barrier(deadline).await?;
         }
+        Ok(replica.access())
     }
 
-    /// Has callers be administrators, too, who have a bearer token for which `verify` says yes.
-    pub fn verify_tokens_by(&self, verify: VerifyToken) {
-        *self.auth.members_token.write().unwrap_or_else(PoisonError::into_inner) = Some(verify);
+    /// Refuses a request that its handler found to be outside of what `permit` may see.
+    pub(crate) fn deny(&self, permit: &Permit) -> RequestError {
+        self.refuse(
+            permit,
+            permit.explain(AccessError::PermissionDenied).naming_permission(|| Some("the role root".into())),
+        )
     }
 
-    /// Accepts the tokens of service accounts from now on. The first call counts.
-    pub fn trust_service_accounts(&self, accounts: Arc<ServiceAccounts>) {
-        self.auth.service_accounts.get_or_init(|| accounts);
-    }
-
-    /// The audit log.
-    #[must_use]
-    pub fn audit_log(&self) -> &AuditLog {
-        &self.audit
+    /// Refuses `permit` unless it holds the role `root`.
+    pub(crate) async fn require_root(&self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
+        self.check(permit, Need::Root, deadline).await.map_err(|refusal| self.refuse(permit, refusal))
     }
 }

@@ -3,23 +3,24 @@
 mod queue;
 mod subject;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
 use tokio::time::{Instant, sleep};
 
-pub use queue::AuditLog;
-pub(super) use subject::Subject;
-
-use super::access::permit::{Permit, RouteNeed};
-use super::{AuditOps, ErrorCode, RequestError, RequestFailure, Service};
+use self::subject::Fields;
+use super::local::LocalReplica;
+use super::permit::RouteNeed;
+use super::{ErrorCode, Permit, RequestError, RequestFailure};
 use crate::driver::WriteOutcome;
 use crate::kv::Keys;
 use crate::kv::access::{AccessError, Principal};
 use crate::ledger::{Holder, Resource};
 use crate::types::Revision;
-use subject::Fields;
+pub use queue::AuditLog;
+pub(super) use subject::Subject;
 
 /// The room in the queue that a request waits for. It is about what the writer frees at a time.
 const ROOM_BYTES: usize = 16 << 10;
@@ -42,7 +43,7 @@ pub enum AuditLevel {
 
 /// The line of a request that is under way. If it is dropped unfinished, because the client has gone, the outcome is unknown.
 pub(crate) struct AuditLine<'a> {
-    service: &'a Service,
+    audit: &'a AuditOps,
     permit: &'a Permit,
     level: AuditLevel,
     /// `None` unless the level is recorded.
@@ -51,7 +52,7 @@ pub(crate) struct AuditLine<'a> {
 
 /// A password that is being checked. It gets a line unless it is right, also if its client leaves.
 pub(super) struct PasswordAttempt<'a> {
-    service: &'a Service,
+    audit: &'a AuditOps,
     permit: &'a Permit,
     /// `None` for an unknown name, which may be a password that was typed into the wrong field.
     user: Option<&'a str>,
@@ -62,12 +63,12 @@ pub(super) struct PasswordAttempt<'a> {
 
 impl AuditLine<'_> {
     pub(super) fn end(mut self, result: Result<Option<Revision>, &RequestError>) {
-        self.service.audit().finish(self.permit, self.level, self.subject.take(), Subject::None, result);
+        self.audit.finish(self.permit, self.level, self.subject.take(), Subject::None, result);
     }
 
     /// As [`AuditLine::end`], for a request that can still be refused, which is recorded at every level.
     pub(super) fn end_about(mut self, subject: Subject<'_>, result: Result<Option<Revision>, &RequestError>) {
-        self.service.audit().finish(self.permit, self.level, self.subject.take(), subject, result);
+        self.audit.finish(self.permit, self.level, self.subject.take(), subject, result);
     }
 
     /// Ends the line of a route with the error that its client gets.
@@ -77,7 +78,7 @@ impl AuditLine<'_> {
 
     fn push(&mut self, outcome: &str, error: Option<&str>) {
         if let Some(subject) = self.subject.take() {
-            self.service.audit().push_line(self.permit, self.permit.holder(), &subject, (outcome, error));
+            self.audit.push_line(self.permit, self.permit.holder(), &subject, (outcome, error));
         }
     }
 }
@@ -90,15 +91,13 @@ impl Drop for AuditLine<'_> {
 
 impl Drop for PasswordAttempt<'_> {
     fn drop(&mut self) {
-        let Self { service, permit, user, has_missed, result } = &*self;
+        let Self { audit, permit, user, has_missed, result } = &*self;
         let outcome = match result {
             Some(Ok(())) => return,
-            Some(Err(error)) => {
-                (service.audit().count_refusal(error).unwrap_or("failed"), Some(&*error.detail))
-            }
+            Some(Err(error)) => (audit.count_refusal(error).unwrap_or("failed"), Some(&*error.detail)),
             None => ("unknown", None),
         };
-        if service.audit.is_on() {
+        if audit.log.is_on() {
             let mut subject = Fields::default();
             user.map_or(Subject::None, Subject::Login).describe(&mut subject, false);
             // bcrypt paces real guesses, so their lines need not compete with a flood of cheap refusals.
@@ -107,22 +106,28 @@ impl Drop for PasswordAttempt<'_> {
             } else {
                 Holder::Strangers
             };
-            service.audit().push_line(permit, &holder, &subject, outcome);
+            audit.push_line(permit, &holder, &subject, outcome);
         }
     }
 }
 
-impl<'a> AuditOps<'a> {
+/// Writes the audit log.
+pub(crate) struct AuditOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) log: AuditLog,
+}
+
+impl AuditOps {
     /// Holds a client back while its own lines fill the queue, since they could otherwise displace that of its next action. A log
     /// that has stalled must not stop the store, and no client can make it stall.
-    pub(super) async fn await_room(self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
-        let (budget, holder) = (self.0.budget(Resource::AuditQueue), permit.holder());
+    pub(super) async fn await_room(&self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
+        let (budget, holder) = (self.local.budget(Resource::AuditQueue), permit.holder());
         // Clients without credentials can only log in, and must not wait for each other to do so.
         if budget.is_calm() || *holder == Holder::Strangers || budget.held_and_room(holder).0 == 0 {
             return Ok(());
         }
         let stalled = async {
-            while !self.0.audit.has_stalled() {
+            while !self.log.has_stalled() {
                 sleep(STALL_INTERVAL).await;
             }
         };
@@ -133,26 +138,35 @@ impl<'a> AuditOps<'a> {
     }
 
     /// Begins the line of a route, if routes with this need have one.
-    pub(crate) fn begin_route(self, permit: &'a Permit, need: RouteNeed) -> Option<AuditLine<'a>> {
+    pub(crate) fn begin_route<'a>(&'a self, permit: &'a Permit, need: RouteNeed) -> Option<AuditLine<'a>> {
         Some(self.begin(permit, need.audit_level()?, Subject::None))
     }
 
     /// Begins the line of a request that may take effect although its client does not wait for it.
-    pub(super) fn begin(self, permit: &'a Permit, level: AuditLevel, about: Subject<'_>) -> AuditLine<'a> {
-        let mut subject = self.0.audit.records(level).then(Fields::default);
+    pub(super) fn begin<'a>(
+        &'a self,
+        permit: &'a Permit,
+        level: AuditLevel,
+        about: Subject<'_>,
+    ) -> AuditLine<'a> {
+        let mut subject = self.log.records(level).then(Fields::default);
         if let Some(subject) = &mut subject {
             about.describe(subject, true);
         }
-        AuditLine { service: self.0, permit, level, subject }
+        AuditLine { audit: self, permit, level, subject }
     }
 
-    pub(super) fn begin_attempt(self, permit: &'a Permit, user: Option<&'a str>) -> PasswordAttempt<'a> {
-        PasswordAttempt { service: self.0, permit, user, has_missed: AtomicBool::new(false), result: None }
+    pub(super) fn begin_attempt<'a>(
+        &'a self,
+        permit: &'a Permit,
+        user: Option<&'a str>,
+    ) -> PasswordAttempt<'a> {
+        PasswordAttempt { audit: self, permit, user, has_missed: AtomicBool::new(false), result: None }
     }
 
     /// Records a request that has ended.
     pub(super) fn note(
-        self,
+        &self,
         permit: &Permit,
         level: AuditLevel,
         subject: Subject<'_>,
@@ -163,7 +177,7 @@ impl<'a> AuditOps<'a> {
 
     /// Records a read that has ended, with the revision that it saw.
     pub(super) fn note_read(
-        self,
+        &self,
         permit: &Permit,
         about: Subject<'_>,
         seen: Result<Revision, &RequestError>,
@@ -172,14 +186,14 @@ impl<'a> AuditOps<'a> {
     }
 
     /// Records that a watch has ended, if it has lost its permission.
-    pub(crate) fn note_cancelled(self, permit: &Permit, keys: Option<&Keys>, error: &RequestError) {
+    pub(crate) fn note_cancelled(&self, permit: &Permit, keys: Option<&Keys>, error: &RequestError) {
         if error.is_denial() {
             self.note(permit, AuditLevel::All, keys.map_or(Subject::None, Subject::Read), Err(error));
         }
     }
 
     /// Counts a refusal by access control, and returns its outcome.
-    fn count_refusal(self, error: &RequestError) -> Option<&'static str> {
+    fn count_refusal(&self, error: &RequestError) -> Option<&'static str> {
         let reason = match error.code() {
             ErrorCode::Forbidden => "denied",
             ErrorCode::Unauthenticated => "unauthenticated",
@@ -188,12 +202,12 @@ impl<'a> AuditOps<'a> {
             }
             _ => return None,
         };
-        self.0.metrics.auth_refusals_total.with_label_values(&[reason]).inc();
+        self.local.metrics.auth_refusals_total.with_label_values(&[reason]).inc();
         Some(reason)
     }
 
     fn finish(
-        self,
+        &self,
         permit: &Permit,
         level: AuditLevel,
         begun: Option<Fields>,
@@ -209,7 +223,7 @@ impl<'a> AuditOps<'a> {
             return;
         }
         let refusal = result.err().and_then(|error| self.count_refusal(error));
-        if !self.0.audit.records(if refusal.is_some() { AuditLevel::Admin } else { level }) {
+        if !self.log.records(if refusal.is_some() { AuditLevel::Admin } else { level }) {
             return;
         }
         let mut subject = begun.unwrap_or_default();
@@ -230,7 +244,7 @@ impl<'a> AuditOps<'a> {
     }
 
     fn push_line(
-        self,
+        &self,
         permit: &Permit,
         holder: &Holder,
         subject: &Fields,
@@ -241,7 +255,7 @@ impl<'a> AuditOps<'a> {
             Principal::Anonymous | Principal::Member => None,
         };
         let mut line = Fields::default();
-        line.add("member", &self.0.node.name);
+        line.add("member", &self.local.node.name);
         line.add("user", user);
         line.add("method", permit.method.as_str());
         line.add("address", permit.address());
@@ -255,15 +269,32 @@ impl<'a> AuditOps<'a> {
         }
         let time = format!("{:.3}", jiff::Timestamp::try_from(SystemTime::now()).unwrap_or_default());
         let line = ["{\"time\":\"", &time, "\"", &line.0, &subject.0, "}\n"].concat();
-        let budget = self.0.budget(Resource::AuditQueue);
+        let budget = self.local.budget(Resource::AuditQueue);
         // The request has happened. The excess is bounded, because its sender's next requests wait.
-        let must_keep = || *holder != Holder::Strangers && !self.0.audit.has_stalled();
+        let must_keep = || *holder != Holder::Strangers && !self.log.has_stalled();
         let share = budget
             .take_if_free(holder, line.len())
             .or_else(|| must_keep().then(|| budget.overdraw(holder, line.len())));
         if share.is_none() {
             budget.count_refusal();
         }
-        self.0.audit.push(line, share);
+        self.log.push(line, share);
+    }
+}
+
+impl RouteNeed {
+    /// The level at which the route itself is audited.
+    pub(crate) fn audit_level(self) -> Option<AuditLevel> {
+        match self {
+            Self::Administrator | Self::Membership => Some(AuditLevel::Admin),
+            Self::Root => Some(AuditLevel::All),
+            Self::Nothing
+            | Self::Open
+            | Self::Optional
+            | Self::Deferred
+            | Self::User
+            | Self::Report
+            | Self::Change => None,
+        }
     }
 }

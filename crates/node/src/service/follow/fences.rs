@@ -8,13 +8,13 @@ use kuberaft_backup::follow::ports::{FollowHost, FollowSource};
 use kuberaft_backup::internal::foreign_fence;
 use tokio::time::sleep;
 
-use super::Follower;
 use super::forwarding::unavailable;
+use super::{FollowOps, Follower};
 use crate::driver::WriteOutcome;
 use crate::kv::access::AccessError;
 use crate::kv::follow::SourceLink;
 use crate::kv::{Keys, RangeRequest, View};
-use crate::service::{FollowOps, RequestError};
+use crate::service::RequestError;
 use crate::types::Revision;
 
 const FENCE_INTERVAL: Duration = Duration::from_secs(2);
@@ -32,7 +32,10 @@ impl Follower {
         }
     }
 
-    pub(super) async fn look_for_fence(&self, link: &SourceLink) -> Result<Option<u64>, FollowError> {
+    pub(in crate::service) async fn look_for_fence(
+        &self,
+        link: &SourceLink,
+    ) -> Result<Option<u64>, FollowError> {
         let fences = self.source.connect(Some(link.cluster_id)).await?.fences().await?;
         let found = foreign_fence(self.cluster_id(), &fences);
         *self.source_fence.lock().unwrap_or_else(PoisonError::into_inner) = found;
@@ -48,32 +51,33 @@ impl Follower {
 /// Says what a fence at the source means for a follower that was restored or recovered.
 ///
 /// It may have raised that fence under its old ID, but must not lift it: other members of the old cluster may have been promoted.
-pub(super) fn left_fence(id: u64) -> String {
+pub(in crate::service) fn left_fence(id: u64) -> String {
     format!(
         "the source takes no writes: it has the alarm CORRUPT with the ID {id:x}, possibly from a promotion of this cluster before its \
          recovery. If no other cluster has taken over, lift it there with `etcdctl alarm disarm` or `kuberaft follow fence --lift`"
     )
 }
 
-impl FollowOps<'_> {
+impl FollowOps {
     /// Whether the response to a range stays true when another cluster takes over. A follower makes such reads to drain a fenced source.
-    pub(in crate::service) fn is_timeless(self, request: &RangeRequest) -> bool {
+    pub(in crate::service) fn is_timeless(&self, request: &RangeRequest) -> bool {
         let asks_only_for_revision =
             request.count_only && matches!(&request.keys, Keys::One(key) if key[..] == [0]);
         // A follower of this cluster sees its fence by itself. It would not see that of this cluster's source.
-        let shows_its_fence =
-            || self.0.handle().is_ok_and(|replica| replica.access().access().follow().following().is_none());
+        let shows_its_fence = || {
+            self.local.handle().is_ok_and(|replica| replica.access().access().follow().following().is_none())
+        };
         request.at != Revision(0) || asks_only_for_revision && shows_its_fence()
     }
 
     /// Fails if `state` may lack writes that another cluster has acknowledged.
-    pub(in crate::service) fn check_current(self, state: &View) -> Result<(), RequestError> {
+    pub(in crate::service) fn check_current(&self, state: &View) -> Result<(), RequestError> {
         let state = state.access().follow();
         if !state.fences.is_empty() {
             return Err(AccessError::Fenced.into());
         }
         let Some(link) = state.following() else { return Ok(()) };
-        let why = match (link.fault, self.0.follower.get().and_then(Follower::source_fence)) {
+        let why = match (link.fault, self.follower.get().and_then(Follower::source_fence)) {
             (Some(fault), _) => FollowError::Fault(fault).to_string(),
             (None, Some(_)) => {
                 "the source is fenced, so another cluster may have taken over: see `kuberaft follow status`"

@@ -6,8 +6,8 @@ use kuberaft_backup::follow::ports::{Call, FollowHost, FollowSource};
 use kuberaft_backup::follow::{FollowError, RequestKind, catch_up, route};
 use tokio::time::{Instant, timeout_at};
 
-use super::Follower;
-use crate::driver::WriteOutcome;
+use super::{FollowOps, Follower};
+use crate::driver::{StoreGuard, WriteOutcome};
 use crate::kv::access::AccessError;
 use crate::kv::follow::{FollowChange, FollowPhase, is_provisional};
 use crate::kv::internal::{StateMachine, StateRecord};
@@ -15,14 +15,15 @@ use crate::kv::{
     Action, Command, IdempotencyKey, Lease, LeaseRecord, Op, OpResult, Row, Store, Submission, Txn,
     TxnResult, View, Work,
 };
-use crate::service::{ErrorCode, FollowOps, Permit, RequestError, RequestFailure, random_id};
+use crate::service::random::random_id;
+use crate::service::{ErrorCode, Permit, RequestError, RequestFailure};
 use crate::source::SourceConnection;
 use crate::traffic::RequestStage;
-use crate::types::{LeaseId, LogIndex, Revision};
+use crate::types::{Consistency, LeaseId, LogIndex, Revision};
 
 /// How long a write that has succeeded waits to come back through the watch.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
-pub(super) const NO_FLAG: &str =
+pub(in crate::service) const NO_FLAG: &str =
     "this cluster follows another one, but this member was started without --follow";
 
 pub(super) fn unavailable(detail: String, outcome: WriteOutcome) -> RequestError {
@@ -155,41 +156,41 @@ fn has_changed(result: &TxnResult) -> bool {
     })
 }
 
-impl<'a> FollowOps<'a> {
+impl FollowOps {
     /// Returns the follower, unless this member knows that its cluster takes writes itself.
-    pub(in crate::service) fn follower(self) -> Option<&'a Follower> {
-        self.0.follower.get().filter(|follower| {
+    pub(in crate::service) fn follower(&self) -> Option<&Follower> {
+        self.follower.get().filter(|follower| {
             let view = follower.replica.access();
-            view.access().follow().following().is_some() || !self.0.access().knows_access()
+            view.access().follow().following().is_some() || !self.local.knows_access()
         })
     }
 
     /// Waits until this member has all that the source has acknowledged.
     pub(in crate::service) async fn catch_up_with_source(
-        self,
+        &self,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         let follower =
-            self.0.follower.get().ok_or_else(|| unavailable(NO_FLAG.into(), WriteOutcome::NotApplied))?;
+            self.follower.get().ok_or_else(|| unavailable(NO_FLAG.into(), WriteOutcome::NotApplied))?;
         bounded(RequestKind::Read, deadline, catch_up(follower, deadline - follower.started)).await
     }
 
     /// Has the source carry out a client's write, or this cluster if it has taken over by then.
     pub(in crate::service) async fn forward(
-        self,
+        &self,
         follower: &Follower,
         permit: &Permit,
         mut submission: Submission,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
-        if self.0.access().is_enabled() {
+        if self.local.is_auth_enabled() {
             // Apply never sees this write, and the check depends on the keys of leases.
-            let store = self.0.keys().current(deadline).await?;
+            let store = self.current(deadline).await?;
             store.authorize_submission(&submission).map_err(|refusal| permit.explain(refusal))?;
         }
         if let Work::Command(Command { action, idempotency_key }) = &mut submission.work {
             if idempotency_key.is_some() {
-                self.0.keys().read_barrier(deadline).await?;
+                self.local.read_barrier(deadline).await?;
                 match follower.state().following().map(|link| link.forwards) {
                     Some(true) => self.claim_key(permit, idempotency_key.take(), deadline).await?,
                     Some(false) => return Err(AccessError::ReadOnly.into()),
@@ -211,12 +212,12 @@ impl<'a> FollowOps<'a> {
                 return Ok(result);
             }
         }
-        self.0.keys().propose(permit, submission.encode(), deadline).await
+        self.proposals.propose(permit, submission.encode(), deadline).await
     }
 
     /// etcd's API has no idempotency keys. To forward a write at most once, the key is used up here, by a request that nothing equals.
     async fn claim_key(
-        self,
+        &self,
         permit: &Permit,
         idempotency_key: Option<IdempotencyKey>,
         deadline: Instant,
@@ -233,7 +234,7 @@ impl<'a> FollowOps<'a> {
         let unique = Txn { failure: (0..u64::BITS).map(spelled).collect(), ..Txn::default() };
         let work = Work::Command(Command { action: unique.into(), idempotency_key });
         let claim = Submission { principal: Some(permit.principal.clone()), shown: Vec::new(), work };
-        let claimed = self.0.keys().propose(permit, claim.encode(), deadline).await;
+        let claimed = self.proposals.propose(permit, claim.encode(), deadline).await;
         permit.trace.enter(RequestStage::Source);
         match claimed {
             Err(error) if error.code() == ErrorCode::IdempotencyConflict => {
@@ -246,5 +247,20 @@ impl<'a> FollowOps<'a> {
             }
             claimed => claimed.map(drop),
         }
+    }
+
+    /// The state with all acknowledged writes, including those of the source if this cluster follows one.
+    pub(in crate::service) async fn current(
+        &self,
+        deadline: Instant,
+    ) -> Result<StoreGuard<'_>, RequestError> {
+        if self.follower().is_none() {
+            let store = self.local.fresh(Consistency::Linearizable, deadline).await?;
+            if store.access().follow().following().is_none() {
+                return Ok(store);
+            }
+        }
+        Box::pin(self.catch_up_with_source(deadline)).await?;
+        self.local.loaded_store(deadline).await
     }
 }

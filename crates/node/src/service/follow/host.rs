@@ -17,8 +17,9 @@ use crate::kv::access::{AccessChange, AccessError, Principal};
 use crate::kv::follow::{FollowChange, FollowState, FollowStep};
 use crate::kv::internal::{ABRIDGED_LEVEL, AbridgedRevision, SubmitError};
 use crate::kv::{Submission, View, Work};
-use crate::service::keys::compression::{compressed, may_compress};
-use crate::service::{RequestError, RuleSettings};
+use crate::service::RequestError;
+use crate::service::proposals::compression::{compressed, may_compress};
+use crate::service::rule_settings::RuleSettings;
 use crate::source::{SourceClient, SourceConnection, SourceKind};
 use crate::types::{ClusterId, Revision};
 
@@ -26,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(in crate::service) struct Follower {
     pub(super) replica: Handle,
-    pub(super) source: Arc<SourceClient>,
+    pub(in crate::service) source: Arc<SourceClient>,
     is_interval_set: bool,
     rules: RuleSettings,
     /// The ID of somebody else's fence at the source.

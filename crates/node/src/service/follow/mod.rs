@@ -1,13 +1,11 @@
 //! This member's part in following another cluster. [`kuberaft_backup::follow`] has the decisions.
 
-mod commands;
-mod fences;
-mod forwarding;
+pub(super) mod fences;
+pub(super) mod forwarding;
 mod host;
-mod status;
-mod warnings;
+pub(super) mod status;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuberaft_backup::follow::ports::FollowHost;
@@ -16,37 +14,45 @@ use tokio::time::sleep;
 
 pub(super) use self::host::Follower;
 pub(crate) use self::status::MemberFollowing;
-use super::{FollowOps, Service};
+use super::local::LocalReplica;
+use super::proposals::ProposalOps;
 use crate::driver::Handle;
 use crate::source::SourceClient;
 
 /// A new leader resumes within this time.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-impl FollowOps<'_> {
+/// Serves requests together with a followed cluster.
+pub struct FollowOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) proposals: Arc<ProposalOps>,
+    pub(super) follower: OnceLock<Follower>,
+}
+
+impl FollowOps {
     /// Gives the service its source. Call it before the service gets its replica.
     ///
     /// Unless `is_interval_set`, the time between two comparisons of hashes grows with the store.
-    pub fn set_source(self, replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) {
-        self.0.follower.get_or_init(|| Follower::new(replica, source, is_interval_set, self.0.rules));
+    pub fn set_source(&self, replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) {
+        self.follower.get_or_init(|| Follower::new(replica, source, is_interval_set, self.local.rules));
     }
-}
 
-/// Follows whenever this member leads. Returns only if the cluster turns out to have data of its own, so that `--follow` is wrong.
-pub fn keep_following(service: Arc<Service>) -> futures_util::future::BoxFuture<'static, ()> {
-    // Boxed here, so that it is compiled with this crate's optimizations.
-    Box::pin(supervise(service))
-}
+    /// Follows whenever this member leads. Returns only if the cluster turns out to have data of its own, so that `--follow` is wrong.
+    pub fn keep_following(self: Arc<Self>) -> futures_util::future::BoxFuture<'static, ()> {
+        // Boxed here, so that it is compiled with this crate's optimizations.
+        Box::pin(self.supervise())
+    }
 
-async fn supervise(service: Arc<Service>) {
-    let Some(follower) = service.follower.get() else { return std::future::pending().await };
-    while follower.barrier().await.is_err() {
-        sleep(POLL_INTERVAL).await;
+    async fn supervise(self: Arc<Self>) {
+        let Some(follower) = self.follower.get() else { return std::future::pending().await };
+        while follower.barrier().await.is_err() {
+            sleep(POLL_INTERVAL).await;
+        }
+        if follower.state() == crate::kv::follow::FollowState::default() {
+            return;
+        }
+        futures_util::future::join(lead_when_elected(follower), follower.watch_fences()).await;
     }
-    if follower.state() == crate::kv::follow::FollowState::default() {
-        return;
-    }
-    futures_util::future::join(lead_when_elected(follower), follower.watch_fences()).await;
 }
 
 async fn lead_when_elected(follower: &Follower) {

@@ -2,32 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
-use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::future::join_all;
 use kuberaft_backup::follow::ports::FollowHost;
 use kuberaft_backup::follow::{FollowError, FollowTask};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::Follower;
 use super::fences::left_fence;
 use super::forwarding::NO_FLAG;
-use super::warnings::warnings_about_limits;
+use super::{FollowOps, Follower};
 use crate::client::wire::{FollowReport, FollowStage};
 use crate::driver::unix_ms;
 use crate::kv::View;
 use crate::kv::follow::{FollowFault, FollowPhase, FollowState};
 use crate::kv::internal::time_of_revision;
-use crate::service::{FollowOps, Permit, RequestError};
-use crate::types::{LeaseId, NodeId, Revision};
+use crate::types::{LeaseId, Revision};
 
 /// An idle API server writes every 10 s.
 const RECENT_SECONDS: u64 = 30;
-/// A revision can arrive through the watch before the member that forwarded it has the response.
-const RESPONSE_TIME: Duration = Duration::from_millis(100);
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The field `follow` of a member's reports.
 #[derive(Serialize, Deserialize)]
@@ -38,7 +29,7 @@ pub(crate) struct MemberFollowing {
     forwarded: Vec<(u64, u64)>,
 }
 
-pub(super) fn stage_of(state: &FollowState) -> FollowStage {
+pub(in crate::service) fn stage_of(state: &FollowState) -> FollowStage {
     let Some(link) = state.link.as_ref().filter(|_| state.fences.is_empty()) else {
         return if state.is_passive() { FollowStage::Fenced } else { FollowStage::None };
     };
@@ -66,7 +57,7 @@ fn may_be_expiry(view: &View, revision: Revision) -> bool {
 }
 
 /// Counts the recent revisions that none of `members` has forwarded.
-fn unforwarded(view: &View, members: &[MemberFollowing]) -> u64 {
+pub(in crate::service) fn unforwarded(view: &View, members: &[MemberFollowing]) -> u64 {
     let oldest = unix_ms() / 1000 - RECENT_SECONDS;
     let mut counts = BTreeMap::<u64, u64>::new();
     // A restore skips trillions of revisions.
@@ -97,14 +88,14 @@ impl Follower {
     }
 }
 
-impl<'a> FollowOps<'a> {
-    fn leading_follower(self) -> Option<&'a Follower> {
-        self.0.follower.get().filter(|follower| follower.replica.leads(follower.replica.identity().2))
+impl FollowOps {
+    fn leading_follower(&self) -> Option<&Follower> {
+        self.follower.get().filter(|follower| follower.replica.leads(follower.replica.identity().2))
     }
 
     /// Returns what this member knows; nothing in an ordinary cluster.
-    pub(crate) fn own_status(self) -> Option<MemberFollowing> {
-        let replica = self.0.handle().ok()?;
+    pub(crate) fn own_status(&self) -> Option<MemberFollowing> {
+        let replica = self.local.handle().ok()?;
         let state = Some(replica.access().access().follow().clone())
             .filter(|state| *state != FollowState::default())?;
         let mut report = FollowReport::default();
@@ -114,7 +105,7 @@ impl<'a> FollowOps<'a> {
             report.source_cluster_id = Some(link.cluster_id);
             report.verified_revision = link.verified;
             report.abort_reason.clone_from(&link.abort_reason);
-            let fence = self.0.follower.get().and_then(Follower::source_fence);
+            let fence = self.follower.get().and_then(Follower::source_fence);
             report.problem = link.fault.map(|fault| match fence.filter(|_| fault == FollowFault::Restored) {
                 Some(id) => format!("{}. Also, {}", FollowError::Fault(fault), left_fence(id)),
                 None => FollowError::Fault(fault).to_string(),
@@ -124,7 +115,7 @@ impl<'a> FollowOps<'a> {
                 report.source_revision = Some(last);
             }
         }
-        if state.following().is_some() && self.0.follower.get().is_none() {
+        if state.following().is_some() && self.follower.get().is_none() {
             report.problem.get_or_insert(NO_FLAG.into());
         }
         if let Some(follower) = self.leading_follower().filter(|_| !state.is_passive()) {
@@ -147,73 +138,9 @@ impl<'a> FollowOps<'a> {
         Some(MemberFollowing { report, forwarded: forwarded.into_iter().flatten().collect() })
     }
 
-    /// Returns what all members know together.
-    pub(crate) async fn status(
-        self,
-        permit: &Permit,
-        deadline: Instant,
-    ) -> Result<FollowReport, RequestError> {
-        self.0.keys().read_barrier(deadline).await?;
-        self.0.access().require_root(permit, deadline).await?;
-        let view = self.0.keys().loaded_store(deadline).await?.view();
-        let status = self.0.handle()?.status();
-        let mut members = Vec::new();
-        if *view.access().follow() != FollowState::default() {
-            sleep(RESPONSE_TIME).await;
-            members =
-                join_all(status.configuration.members().into_keys().map(|id| self.following_of(id))).await;
-        }
-        let mut report = self.own_status().map(|own| own.report).unwrap_or_default();
-        report.revision = self.0.handle()?.summary().revision;
-        let members: Vec<MemberFollowing> = members.into_iter().flatten().collect();
-        for MemberFollowing { report: other, .. } in
-            members.iter().filter(|member| member.report.phase == report.phase)
-        {
-            report.source_revision = report.source_revision.or(other.source_revision);
-            report.lag_revisions = report.lag_revisions.or(other.lag_revisions);
-            report.current_ms_ago = report.current_ms_ago.or(other.current_ms_ago);
-            report.problem = report.problem.or_else(|| other.problem.clone());
-        }
-        let is_before_promotion = matches!(report.phase, FollowStage::Shadow | FollowStage::Forwarding);
-        if is_before_promotion {
-            let (view, keys, values) =
-                (view.clone(), self.0.settings.key_bytes_max, self.0.settings.value_bytes_max);
-            let scan = move |_: &dyn Fn() -> bool| Some(warnings_about_limits(&view, keys, values));
-            report.warnings = self.0.keys().run_long_read(permit, deadline, scan).await?;
-        }
-        if view.access().follow().following().is_some() {
-            report.unforwarded_writes = Some(
-                self.0
-                    .keys()
-                    .run_long_read(permit, deadline, move |_| Some(unforwarded(&view, &members)))
-                    .await?,
-            );
-        }
-        if let Some(follower) = self.0.follower.get().filter(|_| is_before_promotion) {
-            report
-                .warnings
-                .extend(timeout_at(deadline, follower.warning_about_source()).await.ok().flatten());
-        }
-        Ok(report)
-    }
-
-    async fn following_of(self, member: NodeId) -> Option<MemberFollowing> {
-        #[derive(Deserialize)]
-        struct FollowField {
-            follow: MemberFollowing,
-        }
-        if self.0.node_id() == Some(member) {
-            return self.own_status();
-        }
-        // A member's reports begin with its status.
-        let first =
-            timeout(MEMBER_TIMEOUT, self.0.members().listen_to(member).ok()?.next()).await.ok()??.ok()?;
-        serde_json::from_str::<FollowField>(&first).ok().map(|status| status.follow)
-    }
-
-    pub(in crate::service) fn measure(self) {
+    pub(in crate::service) fn measure(&self) {
         let report = self.own_status().map(|own| own.report).unwrap_or_default();
-        let metrics = &self.0.metrics;
+        let metrics = &self.local.metrics;
         for stage in FollowStage::ALL {
             metrics.follow_phase.with_label_values(&[stage.as_str()]).set((*stage == report.phase).into());
         }
@@ -228,7 +155,7 @@ impl<'a> FollowOps<'a> {
         metrics.follow_lag_revisions.set(report.lag_revisions.unwrap_or(0).cast_signed());
         metrics.follow_verified_revision.set(report.verified_revision.unwrap_or_default().0.cast_signed());
         // Until there is a replica, seeding sets it.
-        if self.0.handle().is_ok() {
+        if self.local.handle().is_ok() {
             metrics.follow_has_problem.set(report.problem.is_some().into());
         }
     }

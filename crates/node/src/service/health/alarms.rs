@@ -1,18 +1,14 @@
 //! Alarms: what keeps clients from writing until there is more space.
 
-use std::collections::BTreeSet;
-
+use super::HealthOps;
 use crate::client::wire::FollowStage;
 use crate::driver::StoreSummary;
 use crate::kv::access::AccessError;
-use crate::service::findings::quotas;
-use crate::service::{HealthOps, ReasonCode};
+use crate::service::ReasonCode;
+use crate::service::local::space::{RAISED, quotas};
 
 /// As in etcd.
 const NO_SPACE: &str = "NOSPACE";
-
-/// Why writes are refused while an alarm that a client raised stands.
-pub(in crate::service) const RAISED: &str = "an administrator has raised the alarm NOSPACE: nothing can be added until `etcdctl alarm disarm` clears it";
 
 /// An active alarm. Unless a client raised it, it clears by itself once its cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,10 +21,10 @@ pub struct Alarm {
     pub detail: String,
 }
 
-impl HealthOps<'_> {
-    /// As [`Service::alarms`](crate::service::Service::alarms), each with its cause.
-    pub(crate) fn coded_alarms(self) -> impl Iterator<Item = (Alarm, ReasonCode)> + use<> {
-        let is_raised = !self.raised_alarms().is_empty();
+impl HealthOps {
+    /// The alarms of the cluster and of this node, each with its cause.
+    pub(crate) fn coded_alarms(&self) -> impl Iterator<Item = (Alarm, ReasonCode)> + use<> {
+        let is_raised = !self.local.raised_alarms().is_empty();
         let raised = is_raised.then(|| Alarm { name: NO_SPACE, member: None, detail: RAISED.into() });
         self.coded_space_alarms()
             .into_iter()
@@ -37,8 +33,8 @@ impl HealthOps<'_> {
     }
 
     /// A follower stays ready without its source, so that it can be reached for a forced promotion.
-    fn follow_alarm(self) -> Option<(Alarm, ReasonCode)> {
-        let report = self.0.following().own_status()?.report;
+    fn follow_alarm(&self) -> Option<(Alarm, ReasonCode)> {
+        let report = self.following.own_status()?.report;
         let (name, detail, code) = if report.phase == FollowStage::Fenced {
             ("CORRUPT", AccessError::Fenced.to_string(), ReasonCode::Fenced)
         } else if report.phase == FollowStage::Promoted {
@@ -50,32 +46,13 @@ impl HealthOps<'_> {
         Some((Alarm { name, member: None, detail }, code))
     }
 
-    /// The member IDs for which a client has raised the alarm.
-    pub(crate) fn raised_alarms(self) -> BTreeSet<u64> {
-        self.0.handle().map(|replica| replica.access().access().alarms().clone()).unwrap_or_default()
-    }
-
     /// The alarms that follow from the quota and the disk.
-    pub(crate) fn space_alarms(self) -> Vec<Alarm> {
+    pub(crate) fn space_alarms(&self) -> Vec<Alarm> {
         self.coded_space_alarms().into_iter().map(|(alarm, _)| alarm).collect()
     }
 
-    /// Says what helps, if the memory quota is exceeded.
-    pub(in crate::service) fn memory_alarm(self) -> Option<String> {
-        let store = self.0.handle().ok()?.store()?;
-        store.memory_quota().filter(|quota| quota.is_exceeded)?;
-        let [_, usage] = quotas(&store);
-        Some(format!(
-            "the store has reached its memory quota: keys, small values and leases take {} KiB, and --memory-quota-bytes is {} KiB. \
-             Nothing can be added until 10% of it is free. {}, or give all members more memory",
-            usage.bytes >> 10,
-            usage.quota_bytes >> 10,
-            usage.contents()
-        ))
-    }
-
-    fn coded_space_alarms(self) -> Vec<(Alarm, ReasonCode)> {
-        let Ok(replica) = self.0.handle() else { return Vec::new() };
+    fn coded_space_alarms(&self) -> Vec<(Alarm, ReasonCode)> {
+        let Ok(replica) = self.local.handle() else { return Vec::new() };
         let StoreSummary { quota, live_bytes, .. } = replica.summary();
         let quota = quota.filter(|quota| quota.is_exceeded).map(|quota| {
             // A snapshot may be loading.
@@ -92,11 +69,12 @@ impl HealthOps<'_> {
             let detail = "free disk space is below --disk-reserve: this member takes only deletes and \
                  compactions. Delete keys and compact, enlarge the disk, or delete other files";
             (
-                Alarm { name: NO_SPACE, member: Some(self.0.node.name.clone()), detail: detail.into() },
+                Alarm { name: NO_SPACE, member: Some(self.local.node.name.clone()), detail: detail.into() },
                 ReasonCode::DiskLow,
             )
         });
         let memory = self
+            .local
             .memory_alarm()
             .map(|detail| (Alarm { name: NO_SPACE, member: None, detail }, ReasonCode::QuotaExceeded));
         quota.into_iter().chain(memory).chain(disk).collect()

@@ -4,12 +4,13 @@ use bytes::Bytes;
 use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
+use super::KeyOps;
 use super::history::compacted;
 use crate::client::internal::{ChangePage, ChangesFrom, KeyChange};
 use crate::client::wire::Text;
 use crate::kv::internal::{changes_after, time_of_revision};
 use crate::kv::{Keys, RowChange, View};
-use crate::service::{ErrorCode, KeyOps, Permit, RequestError};
+use crate::service::{ErrorCode, Permit, RequestError};
 use crate::types::{Consistency, Revision};
 
 /// A page may end inside a revision: one delete can have a million keys.
@@ -24,9 +25,9 @@ pub(crate) struct ChangeQuery {
     pub(crate) from: ChangesFrom,
 }
 
-impl KeyOps<'_> {
+impl KeyOps {
     pub(crate) async fn changes(
-        self,
+        &self,
         permit: &Permit,
         query: ChangeQuery,
         deadline: Instant,

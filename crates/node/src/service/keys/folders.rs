@@ -5,8 +5,9 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::KeyOps;
 use crate::kv::{Keys, RangeRequest, Row, View};
-use crate::service::{KeyOps, Permit, RequestError};
+use crate::service::{Permit, RequestError};
 use crate::types::{Consistency, Revision};
 
 /// Rows that one listing may scan for sizes: a few tenths of a second.
@@ -37,10 +38,10 @@ pub(crate) struct FolderPage {
     pub(crate) next: Option<Bytes>,
 }
 
-impl KeyOps<'_> {
+impl KeyOps {
     /// Returns at most `limit` folders and keys below `prefix`, starting at the key `from`, which must have that prefix.
     pub(crate) async fn folders(
-        self,
+        &self,
         permit: &Permit,
         (prefix, from): (Bytes, Bytes),
         (depth, limit): (usize, usize),
@@ -154,7 +155,7 @@ mod tests {
             let put = Txn::put(key.into(), "v".into(), Condition::Always);
             service.keys().write(&Permit::default(), put.into(), deadline).await.unwrap();
         }
-        let view = service.keys().loaded_store(deadline).await.unwrap().view();
+        let view = service.local().loaded_store(deadline).await.unwrap().view();
         let page = |is_cancelled| {
             FolderScan { view: &view, depth: 1, rows_left: 3, is_cancelled }.page(b"", Bytes::new(), 9)
         };

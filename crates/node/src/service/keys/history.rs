@@ -7,11 +7,12 @@ use bytes::Bytes;
 use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
+use super::KeyOps;
 use crate::driver::internal::wall_time;
 use crate::kv::access::Need;
 use crate::kv::internal::{TimeError, WallTime, changes_after, revision_at, time_of_revision};
 use crate::kv::{Keys, RevisionError, Row, RowChange, View};
-use crate::service::{ErrorCode, KeyOps, Permit, RequestError};
+use crate::service::{ErrorCode, Permit, RequestError};
 use crate::types::{Consistency, Revision};
 
 /// A page ends with the revision that makes its changes this many, or their values this long.
@@ -37,10 +38,10 @@ pub(crate) struct KeyHistory {
     pub(crate) next: Option<Revision>,
 }
 
-impl KeyOps<'_> {
+impl KeyOps {
     /// Returns the changes of `key` after `since`, or else all that are retained.
     pub(crate) async fn history(
-        self,
+        &self,
         permit: &Permit,
         key: Bytes,
         since: Option<Revision>,
@@ -60,13 +61,12 @@ impl KeyOps<'_> {
 
     /// Returns when a revision was made, if that is still known.
     pub(crate) async fn time_of_revision(
-        self,
+        &self,
         permit: &Permit,
         revision: Revision,
         deadline: Instant,
     ) -> Result<Option<WallTime>, RequestError> {
-        let store =
-            self.0.access().readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?;
+        let store = self.access.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?;
         if revision > store.revision() {
             return Err(RevisionError::Future.into());
         }
@@ -75,7 +75,7 @@ impl KeyOps<'_> {
 
     /// Returns the revision that the store had at `time`, and when that was made.
     pub(crate) async fn revision_at(
-        self,
+        &self,
         permit: &Permit,
         time: WallTime,
         deadline: Instant,
@@ -88,13 +88,9 @@ impl KeyOps<'_> {
         }
         // Until then, a write could still change the result.
         tokio::time::sleep(time.since(now)).await;
-        let view = self
-            .0
-            .access()
-            .readable(permit, Need::AnyUser, Consistency::Linearizable, deadline)
-            .await?
-            .view();
-        let (last, is_current) = (view.revision(), self.0.following().check_current(&view));
+        let view =
+            self.access.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?.view();
+        let (last, is_current) = (view.revision(), self.following.check_current(&view));
         let scan = move |_: &dyn Fn() -> bool| {
             Some(
                 revision_at(&view, time, wall_time())

@@ -1,53 +1,54 @@
 //! Reading and writing keys.
 
 pub(super) mod changes;
-pub(super) mod compression;
 pub(super) mod folders;
 pub(super) mod history;
-mod holdings;
 mod long_reads;
 mod sizes;
 pub(super) mod values;
 
 use std::cell::LazyCell;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_core::internal::LOADING;
-use kuberaft_types::internal::Backoff;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::Instant;
 
-use super::access::explain::{missing_for, quotas_of};
-use super::access::permit::Permit;
-use super::audit::{AuditLevel, AuditLine, Subject};
-use super::leases::check_ttl;
-use super::time::left;
-use super::{ErrorCode, KeyOps, RequestError, RequestFailure};
-use crate::driver::internal::InternalHandle;
-use crate::driver::{Refusal, RefusalReason, StoreGuard, WriteOutcome};
+use self::history::check_retained;
+use super::access::AccessOps;
+use super::audit::{AuditLevel, AuditLine, AuditOps, Subject};
+use super::charges::ChargeOps;
+use super::explain::{missing_for, quotas_of};
+use super::follow::FollowOps;
+use super::local::LocalReplica;
+use super::meters::MeterOps;
+use super::proposals::ProposalOps;
+use super::proposals::compression::{compressed, may_compress};
+use super::{ErrorCode, Permit, RequestError, RequestFailure};
+use crate::driver::StoreGuard;
 use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
-use crate::kv::internal::{COMPRESSION_LEVEL, SubmitError};
 use crate::kv::{
-    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
-    TxnLimits, TxnResult, View, Work,
+    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnLimits,
+    TxnResult, View, Work,
 };
 use crate::ledger::{Resource, Share};
 use crate::traffic::{RequestStage, scanned_rows};
 use crate::types::{Consistency, Revision};
-use compression::{compressed, may_compress, uncompressed};
-use history::check_retained;
 
-/// Operations that a transaction may have, as in etcd.
-pub const TXN_OPS_MAX: usize = 128;
-/// The largest entry that members from before feature level 3 accept.
-const EARLIER_ENTRY_BYTES_MAX: usize = 3 << 20;
+/// Reads and writes keys.
+pub(crate) struct KeyOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) meters: Arc<MeterOps>,
+    pub(super) charges: Arc<ChargeOps>,
+    pub(super) audit: Arc<AuditOps>,
+    pub(super) proposals: Arc<ProposalOps>,
+    pub(super) following: Arc<FollowOps>,
+    pub(super) access: Arc<AccessOps>,
+}
 
-/// After this time etcd repeats its request for a read index.
-const SLOW_READ_INDEX: std::time::Duration = std::time::Duration::from_millis(500);
-
-impl<'a> KeyOps<'a> {
+impl KeyOps {
     /// Has a command replicated and applied, and returns what it did. A transaction that only reads is not replicated.
     pub(crate) fn write(
-        self,
+        &self,
         permit: &Permit,
         command: Command,
         deadline: Instant,
@@ -57,13 +58,13 @@ impl<'a> KeyOps<'a> {
 
     /// As [`KeyOps::write`], for a client that will be shown what the keys `shown` held before.
     pub(crate) async fn write_showing(
-        self,
+        &self,
         permit: &Permit,
         command: Command,
         shown: Vec<Keys>,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
-        self.0.oversight.check_fit_to_write()?;
+        self.local.oversight.check_fit_to_write()?;
         if let Action::TxnWithLease { ttl_seconds, .. } = &command.action {
             check_ttl(*ttl_seconds)?;
         }
@@ -73,7 +74,7 @@ impl<'a> KeyOps<'a> {
             }
             self.check_txn(txn)?;
             self.trace_txn(permit, txn);
-            self.0.charges().hold_txn(permit, txn)?
+            self.charges.hold_txn(permit, txn)?
         } else {
             Share::default()
         };
@@ -81,7 +82,7 @@ impl<'a> KeyOps<'a> {
             if matches!(command.action, Action::Compact(_)) { AuditLevel::Admin } else { AuditLevel::Writes };
         // An entry without a principal counts as anonymous, except for a compaction, which then counts as a member's.
         let is_named = permit.principal != Principal::Anonymous || level == AuditLevel::Admin;
-        let is_named = is_named && self.0.handle()?.feature_level() >= ACCESS_LEVEL;
+        let is_named = is_named && self.local.handle()?.feature_level() >= ACCESS_LEVEL;
         let submission = Submission {
             principal: is_named.then(|| permit.principal.clone()),
             shown,
@@ -89,10 +90,10 @@ impl<'a> KeyOps<'a> {
         };
         if let Err(refusal) = self.judge_submission(permit, &submission) {
             permit.trace.enter(RequestStage::ReadIndex);
-            let checked = Box::pin(self.0.access().catch_up_before(refusal, deadline)).await;
+            let checked = Box::pin(self.access.catch_up_before(refusal, deadline)).await;
             let checked = checked.and_then(|()| self.judge_submission(permit, &submission));
             checked.inspect_err(|error| {
-                self.0.audit().note(permit, level, Subject::Submission(&submission), Err(error));
+                self.audit.note(permit, level, Subject::Submission(&submission), Err(error));
             })?;
         }
         if let Work::Command(Command { action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, .. }) =
@@ -101,22 +102,22 @@ impl<'a> KeyOps<'a> {
         {
             let checked = Box::pin(self.check_reads(permit, txn, deadline)).await;
             checked.inspect_err(|error| {
-                self.0.audit().note(permit, level, Subject::Submission(&submission), Err(error));
+                self.audit.note(permit, level, Subject::Submission(&submission), Err(error));
             })?;
         }
         let (line, mut encoded) =
-            (self.0.audit().begin(permit, level, Subject::Submission(&submission)), submission.encode());
+            (self.audit.begin(permit, level, Subject::Submission(&submission)), submission.encode());
         // What it was made of takes as much memory, and is dropped here unless it is forwarded.
-        let forwarding = (self.0.following().follower())
-            .map(|follower| Box::pin(self.0.following().forward(follower, permit, submission, deadline)));
+        let forwarding = (self.following.follower())
+            .map(|follower| Box::pin(self.following.forward(follower, permit, submission, deadline)));
         let written = if let Some(forwarding) = forwarding {
             permit.trace.enter(RequestStage::Source);
             forwarding.await
         } else {
-            if self.0.handle().is_ok_and(|replica| may_compress(&self.0.rules, replica, &encoded)) {
+            if self.local.handle().is_ok_and(|replica| may_compress(&self.local.rules, replica, &encoded)) {
                 encoded = Box::pin(compressed(encoded)).await;
             }
-            self.propose(permit, encoded.clone(), deadline).await
+            self.proposals.propose(permit, encoded.clone(), deadline).await
         };
         match written {
             Err(refusal) if refusal.is_denial() => Err(self.end_denied(permit, line, &encoded, refusal)),
@@ -129,14 +130,14 @@ impl<'a> KeyOps<'a> {
 
     /// As [`KeyOps::write`], in the encoding that only tests of upgrades ask for. It names no principal.
     pub(crate) async fn write_encoding_2(
-        self,
+        &self,
         permit: &Permit,
         command: Command,
         deadline: Instant,
     ) -> Result<TxnResult, RequestError> {
         let (encoded, submission) = (command.encode_2(), Submission::from(command));
-        let line = self.0.audit().begin(permit, AuditLevel::Writes, Subject::Submission(&submission));
-        let written = self.propose(permit, encoded, deadline).await;
+        let line = self.audit.begin(permit, AuditLevel::Writes, Subject::Submission(&submission));
+        let written = self.proposals.propose(permit, encoded, deadline).await;
         line.end_about(
             Subject::Submission(&submission),
             written.as_ref().map(|result| Some(result.revision)),
@@ -146,14 +147,14 @@ impl<'a> KeyOps<'a> {
 
     /// Records that apply has refused an entry, and adds the permission or quota to the refusal.
     fn end_denied(
-        self,
+        &self,
         permit: &Permit,
         line: AuditLine<'_>,
         encoded: &Bytes,
         mut refusal: RequestError,
     ) -> RequestError {
         let submission = Submission::decode(encoded).ok();
-        let view = self.0.handle().ok().and_then(|replica| Some(replica.store()?.view()));
+        let view = self.local.handle().ok().and_then(|replica| Some(replica.store()?.view()));
         if let (Some(submission), Some(view)) = (&submission, &view) {
             refusal = refusal.naming_permission(|| missing_for(view, &permit.principal, submission));
             if refusal.failure == RequestFailure::Denied(AccessError::OverQuota)
@@ -167,37 +168,38 @@ impl<'a> KeyOps<'a> {
     }
 
     /// Checks what a write reads of the history and of the disk.
-    async fn check_reads(self, permit: &Permit, txn: &Txn, deadline: Instant) -> Result<(), RequestError> {
+    async fn check_reads(&self, permit: &Permit, txn: &Txn, deadline: Instant) -> Result<(), RequestError> {
         permit.trace.enter(RequestStage::Scan);
         if txn.reads_history() {
             // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
-            self.fresh(Consistency::Linearizable, deadline).await?.check_not_skipped(txn)?;
+            self.local.fresh(Consistency::Linearizable, deadline).await?.check_not_skipped(txn)?;
         }
         self.rehearse(permit, txn, deadline).await
     }
 
     /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.
-    fn judge_submission(self, permit: &Permit, submission: &Submission) -> Result<(), RequestError> {
-        let view = self.0.handle()?.access();
+    fn judge_submission(&self, permit: &Permit, submission: &Submission) -> Result<(), RequestError> {
+        let view = self.local.handle()?.access();
         let judged =
-            permit.judge(&view, self.0.access().is_required(), |_| view.authorize_submission(submission));
+            permit.judge(&view, self.access.is_required(), |_| view.authorize_submission(submission));
         judged.map_err(|refusal| {
             refusal.naming_permission(|| missing_for(&view, &permit.principal, submission))
         })
     }
 
-    fn trace_txn(self, permit: &Permit, txn: &Txn) {
+    fn trace_txn(&self, permit: &Permit, txn: &Txn) {
         let view = LazyCell::new(|| {
-            let view = self.0.handle().ok()?.store()?.view();
+            let view = self.local.handle().ok()?.store()?.view();
             // A transaction that is refused scans nothing.
             view.authorize(&permit.principal, Need::Txn(txn)).is_ok().then_some(view)
         });
         permit.trace.note(|notes| notes.txn(txn, &|| view.as_ref()));
     }
 
-    fn check_txn(self, txn: &Txn) -> Result<(), RequestError> {
-        let (key_bytes, value_bytes) = (self.0.settings.key_bytes_max, self.0.settings.value_bytes_max);
-        let ops = self.0.rules.txn_ops_max;
+    fn check_txn(&self, txn: &Txn) -> Result<(), RequestError> {
+        let (key_bytes, value_bytes) =
+            (self.local.settings.key_bytes_max, self.local.settings.value_bytes_max);
+        let ops = self.local.rules.txn_ops_max;
         let limits = TxnLimits { ops, key_bytes, value_bytes };
         txn.check(&limits).map_err(|error| match error {
             ShapeError::LongKey => RequestError::too_large("key", key_bytes),
@@ -214,7 +216,7 @@ impl<'a> KeyOps<'a> {
 
     /// What a transaction reads that changes nothing. It needs no entry of the log.
     pub(crate) async fn read_txn(
-        self,
+        &self,
         permit: &Permit,
         txn: &Txn,
         consistency: Consistency,
@@ -222,10 +224,9 @@ impl<'a> KeyOps<'a> {
     ) -> Result<TxnResult, RequestError> {
         self.check_txn(txn)?;
         self.trace_txn(permit, txn);
-        let _held = self.0.charges().hold_txn(permit, txn)?;
+        let _held = self.charges.hold_txn(permit, txn)?;
         let view = self
-            .0
-            .access()
+            .access
             .readable(permit, Need::Txn(txn), consistency, deadline)
             .await
             .map(|store| store.view());
@@ -233,11 +234,11 @@ impl<'a> KeyOps<'a> {
         let accepts_stale =
             consistency == Consistency::Stale && !(txn.success.is_empty() && txn.failure.is_empty());
         let view = view.and_then(|view| {
-            if accepts_stale { Ok(view) } else { self.0.following().check_current(&view).map(|()| view) }
+            if accepts_stale { Ok(view) } else { self.following.check_current(&view).map(|()| view) }
         });
-        self.0.audit().note_read(permit, Subject::Txn(txn), view.as_ref().map(View::revision));
+        self.audit.note_read(permit, Subject::Txn(txn), view.as_ref().map(View::revision));
         let view = view?;
-        self.0.metrics.mvcc_range_total.inc();
+        self.local.metrics.mvcc_range_total.inc();
         view.check_not_skipped(txn)?;
         if view.is_brief_txn(txn) && !view.reads_stubs(txn) {
             return Ok(view.read(txn)?);
@@ -256,20 +257,21 @@ impl<'a> KeyOps<'a> {
     /// # Errors
     /// It did not finish before `deadline`.
     pub(crate) async fn run_long_read<T: Send + 'static>(
-        self,
+        &self,
         permit: &Permit,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
-        let payer = self.0.meters().payer(permit);
+        let payer = self.meters.payer(permit);
         let read = move |is_cancelled: &dyn Fn() -> bool| payer.measure(|| read(is_cancelled));
         // The box keeps the future of each brief read small.
-        Box::pin(long_reads::run(self.0.budget(Resource::LongReads), permit.holder(), deadline, read)).await
+        Box::pin(long_reads::run(self.local.budget(Resource::LongReads), permit.holder(), deadline, read))
+            .await
     }
 
     /// As [`KeyOps::run_long_read`], as a stage of a request.
     pub(crate) async fn scan<T: Send + 'static>(
-        self,
+        &self,
         permit: &Permit,
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
@@ -280,91 +282,31 @@ impl<'a> KeyOps<'a> {
         result
     }
 
-    /// Proposes what is encoded and within the limits. The entry itself names the principal that apply checks.
-    pub(crate) async fn propose(
-        self,
-        permit: &Permit,
-        mut encoded: Bytes,
-        deadline: Instant,
-    ) -> Result<TxnResult, RequestError> {
-        self.0.oversight.check_fit_to_write()?;
-        if encoded.len() > EARLIER_ENTRY_BYTES_MAX && self.0.handle()?.feature_level() < ACCESS_LEVEL {
-            let detail =
-                "a member runs a version that accepts at most 3 MiB per request: upgrade all members first";
-            return Err(RequestError::new(ErrorCode::ClusterVersion, detail));
-        }
-        let replica = self.0.handle()?;
-        permit.trace.enter(RequestStage::Commit);
-        let answer = loop {
-            let payer = self.0.meters().payer(permit);
-            let charge = Box::new(move |took| payer.charge_apply(took));
-            match replica.submit_for(Some(charge), permit.source(), encoded.clone(), left(deadline)?).await {
-                // The entry that raises the level is in this node's log, but is not committed yet.
-                Err(
-                    refusal @ Refusal {
-                        reason: RefusalReason::ClusterVersion,
-                        outcome: WriteOutcome::NotApplied,
-                    },
-                ) => match Command::feature_level(&encoded) {
-                    COMPRESSION_LEVEL => encoded = uncompressed(&encoded).ok_or(refusal)?,
-                    ACCESS_LEVEL if replica.feature_level() >= ACCESS_LEVEL => {
-                        Box::pin(sleep(Backoff::LEADER.first())).await;
-                    }
-                    _ => return Err(refusal.into()),
-                },
-                Err(Refusal {
-                    reason: RefusalReason::LeadershipLost | RefusalReason::NotHeard,
-                    outcome: WriteOutcome::NotApplied,
-                }) if permit.waits_for_leader => {
-                    Box::pin(sleep(Backoff::LEADER.first())).await;
-                }
-                answer => break answer?,
-            }
-        };
-        permit.trace.enter(RequestStage::Response);
-        if let Some(explained) = answer.as_ref().err().and_then(|error| self.explain_holdings(permit, *error))
-        {
-            return Err(explained);
-        }
-        answer.map_err(|error| match error {
-            SubmitError::Denied { refusal, .. } => permit.explain(refusal),
-            SubmitError::Txn(TxnError::QuotaExceeded) if !self.0.health().raised_alarms().is_empty() => {
-                RequestError::new(ErrorCode::NoSpace, super::health::alarms::RAISED)
-            }
-            SubmitError::Txn(error @ TxnError::QuotaExceeded) => self
-                .0
-                .health()
-                .memory_alarm()
-                .map_or_else(|| error.into(), |detail| RequestError::new(ErrorCode::NoSpace, detail)),
-            SubmitError::Txn(_) | SubmitError::ReadsGone { .. } => error.into(),
-        })
-    }
-
     /// The state from which `permit` may read `keys`. The guard makes apply wait.
     ///
     /// If the read `is_timeless`, as one of an earlier revision is, a fenced cluster serves it too.
     pub(super) async fn reading(
-        self,
+        &self,
         permit: &Permit,
         keys: &Keys,
         consistency: Consistency,
         is_timeless: bool,
         deadline: Instant,
-    ) -> Result<StoreGuard<'a>, RequestError> {
+    ) -> Result<StoreGuard<'_>, RequestError> {
         permit.trace.note(|notes| notes.read(keys, 0));
         let mut store =
-            self.0.access().readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
+            self.access.readable(permit, Need::Keys(Right::Read, keys), consistency, deadline).await;
         if consistency == Consistency::Linearizable && !is_timeless {
-            store = store.and_then(|store| self.0.following().check_current(&store).map(|()| store));
+            store = store.and_then(|store| self.following.check_current(&store).map(|()| store));
         }
-        self.0.metrics.mvcc_range_total.inc_by(store.is_ok().into());
-        self.0.audit().note_read(permit, Subject::Read(keys), store.as_ref().map(|store| store.revision()));
+        self.local.metrics.mvcc_range_total.inc_by(store.is_ok().into());
+        self.audit.note_read(permit, Subject::Read(keys), store.as_ref().map(|store| store.revision()));
         store
     }
 
     /// What a key holds at a revision, or now, and the revision of the store. The row may be a stub.
     pub(crate) async fn read(
-        self,
+        &self,
         permit: &Permit,
         key: Bytes,
         at: Option<Revision>,
@@ -389,14 +331,14 @@ impl<'a> KeyOps<'a> {
 
     /// The keys of a range, and the revision of the store.
     pub(crate) async fn range(
-        self,
+        &self,
         permit: &Permit,
         request: &RangeRequest,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), RequestError> {
         let view = {
-            let is_timeless = self.0.following().is_timeless(request);
+            let is_timeless = self.following.is_timeless(request);
             let store = self.reading(permit, &request.keys, consistency, is_timeless, deadline).await?;
             if matches!(request.keys, Keys::One(_)) && request.at == Revision(0) {
                 return Ok((store.range(request)?, store.revision()));
@@ -417,81 +359,29 @@ impl<'a> KeyOps<'a> {
         Ok((scan.await???, revision))
     }
 
-    /// Waits until this node holds all that was acknowledged before.
-    ///
-    /// # Errors
-    /// No leader has confirmed it.
-    pub(crate) async fn read_barrier(self, deadline: Instant) -> Result<(), RequestError> {
-        self.fresh(Consistency::Linearizable, deadline).await.map(drop)
-    }
-
-    /// The state with all acknowledged writes, including those of the source if this cluster follows one.
-    pub(super) async fn current(self, deadline: Instant) -> Result<StoreGuard<'a>, RequestError> {
-        if self.0.following().follower().is_none() {
-            let store = self.fresh(Consistency::Linearizable, deadline).await?;
-            if store.access().follow().following().is_none() {
-                return Ok(store);
-            }
-        }
-        Box::pin(self.0.following().catch_up_with_source(deadline)).await?;
-        self.loaded_store(deadline).await
-    }
-
-    /// The state, once it is as fresh as `consistency` asks.
-    pub(super) async fn fresh(
-        self,
-        consistency: Consistency,
-        deadline: Instant,
-    ) -> Result<StoreGuard<'a>, RequestError> {
-        if consistency == Consistency::Linearizable {
-            self.0.oversight.check_fit()?;
-            let allowed = left(deadline)?;
-            let confirmed = self.0.handle()?.read_barrier(allowed).await;
-            if confirmed.is_err() {
-                self.0.metrics.read_indexes_failed_total.inc();
-            }
-            if allowed.saturating_sub(left(deadline).unwrap_or_default()) > SLOW_READ_INDEX {
-                self.0.metrics.slow_read_indexes_total.inc();
-            }
-            confirmed.map_err(read_refused)?;
-        } else {
-            self.0.lifecycle().await_state(deadline).await?;
-        }
-        self.loaded_store(deadline).await
-    }
-
-    /// The state of this node, which may be stale. Waits while a snapshot loads. Apply waits for the guard.
-    ///
-    /// # Errors
-    /// No replica runs yet, or the snapshot is not loaded by `deadline`.
-    pub(crate) async fn loaded_store(self, deadline: Instant) -> Result<StoreGuard<'a>, RequestError> {
-        let replica = self.0.handle()?;
-        loop {
-            if let Some(store) = replica.store() {
-                return Ok(store);
-            }
-            // This is rare. The box keeps the future of each read small.
-            let loaded = Box::pin(timeout_at(deadline, replica.loaded())).await;
-            loaded.map_err(|_| RequestError::new(ErrorCode::Timeout, LOADING))?;
-        }
-    }
-
     /// Refuses a key that is empty or too long.
     ///
     /// # Errors
     /// Which of them.
-    pub(crate) fn validate_key(self, key: &[u8]) -> Result<(), RequestError> {
+    pub(crate) fn validate_key(&self, key: &[u8]) -> Result<(), RequestError> {
         if key.is_empty() {
             return Err(RequestError::new(ErrorCode::EmptyKey, "the key is empty"));
         }
-        if key.len() > self.0.settings.key_bytes_max {
-            return Err(RequestError::too_large("key", self.0.settings.key_bytes_max));
+        if key.len() > self.local.settings.key_bytes_max {
+            return Err(RequestError::too_large("key", self.local.settings.key_bytes_max));
         }
         Ok(())
     }
 }
 
-/// A read never applies anything.
-pub(super) fn read_refused(refusal: Refusal) -> RequestError {
-    Refusal { outcome: WriteOutcome::NotApplied, ..refusal }.into()
+/// Longest time to live that can be asked for, as in etcd: 285 years.
+pub const LEASE_SECONDS_MAX: u64 = 9_000_000_000;
+
+/// Refuses a time to live that is out of range.
+pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), RequestError> {
+    if (1..=LEASE_SECONDS_MAX).contains(&ttl_seconds) {
+        return Ok(());
+    }
+    let what = format!("a lease TTL must be 1 to {LEASE_SECONDS_MAX} seconds");
+    Err(RequestError::new(ErrorCode::Invalid, what))
 }

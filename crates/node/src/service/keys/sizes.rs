@@ -7,20 +7,21 @@ use bytes::Bytes;
 use kuberaft_types::internal::key_group;
 use tokio::time::Instant;
 
+use super::KeyOps;
 use crate::client::internal::{SizeReport, SizeRow};
 use crate::client::wire::Text;
 use crate::kv::internal::{changes_after, current_rows};
 use crate::kv::{Keys, Row, View};
-use crate::service::{KeyOps, Permit, RequestError};
+use crate::service::{Permit, RequestError};
 use crate::types::Consistency;
 
 /// Rows that are read between two checks for cancellation.
 const BATCH_ROWS: usize = 4_096;
 
-impl KeyOps<'_> {
+impl KeyOps {
     /// Returns the `limit` largest keys below `prefix`, by their current values or by those that only the history has.
     pub(crate) async fn sizes(
-        self,
+        &self,
         permit: &Permit,
         prefix: Bytes,
         limit: usize,

@@ -3,12 +3,12 @@
 use kuberaft_core::internal::Ailment;
 use tokio::time::Instant;
 
-use super::long_reads;
+use super::{KeyOps, long_reads};
 use crate::kv::access::Principal;
 use crate::kv::internal::{Caching, StateMachine, ValueError, load_rows};
 use crate::kv::{Command, Row, Store, Submission, Txn, Work};
 use crate::ledger::Resource;
-use crate::service::{ErrorCode, KeyOps, Permit, RequestError, RequestFailure};
+use crate::service::{ErrorCode, Permit, RequestError, RequestFailure};
 use crate::types::LogTime;
 
 impl From<ValueError> for RequestError {
@@ -38,20 +38,20 @@ pub(crate) fn take_cached(row: &mut Row) -> bool {
     !row.is_stub() || row.cached().map(|whole| *row = whole).is_some()
 }
 
-impl KeyOps<'_> {
+impl KeyOps {
     /// Tries a write that looks into values on a copy of the state. An entry that needs a value of which no member has a good copy
     /// would stop apply on all of them.
     pub(super) async fn rehearse(
-        self,
+        &self,
         permit: &Permit,
         txn: &Txn,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        let status = self.0.handle()?.status();
+        let status = self.local.handle()?.status();
         let is_alone = status.configuration.voters.len() == 1;
         // A cached value is a good copy, and the others will have applied the entry long before a restart could lose it.
         let is_in_doubt = |row: &Row| row.is_stub() && (is_alone || row.cached().is_none());
-        let mut store = match self.loaded_store(deadline).await? {
+        let mut store = match self.local.loaded_store(deadline).await? {
             store
                 if store.live_bytes() > store.resident_bytes()
                     && txn.reads_values(&|key| store.get(key).is_some_and(is_in_doubt)) =>
@@ -74,7 +74,7 @@ impl KeyOps<'_> {
 
     /// Replaces stubs with their whole rows. The caller bounds their size.
     pub(crate) async fn load_values(
-        self,
+        &self,
         permit: &Permit,
         mut rows: Vec<&mut Row>,
         deadline: Instant,
@@ -83,18 +83,18 @@ impl KeyOps<'_> {
         if rows.is_empty() {
             return Ok(());
         }
-        if self.0.oversight.state().remedies.unfit == Some(Ailment::ReadsStalled) {
+        if self.local.oversight.state().remedies.unfit == Some(Ailment::ReadsStalled) {
             // Each further read would hold a thread until the disk is back.
             let error = RequestError::new(ErrorCode::Timeout, Ailment::ReadsStalled.as_reason());
             return Err(RequestError { failure: RequestFailure::Unreadable, ..error });
         }
         let mut cold: Vec<Row> = rows.iter().map(|row| Row::clone(row)).collect();
-        let payer = self.0.meters().payer(permit);
+        let payer = self.meters.payer(permit);
         let read = move |_: &dyn Fn() -> bool| {
             Some(payer.measure(|| load_rows(&mut cold, Caching::Fill)).map(|()| cold))
         };
         let loaded = Box::pin(long_reads::run_promptly(
-            self.0.budget(Resource::DiskReads),
+            self.local.budget(Resource::DiskReads),
             permit.holder(),
             deadline,
             read,
@@ -108,7 +108,7 @@ impl KeyOps<'_> {
 
     /// As [`KeyOps::load_values`], for one row.
     pub(crate) async fn load_value(
-        self,
+        &self,
         permit: &Permit,
         mut row: Row,
         deadline: Instant,

@@ -9,10 +9,11 @@ use kuberaft_core::internal::ArchiveNews;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use super::MaintenanceOps;
 use crate::driver::internal::InternalHandle;
-use crate::service::keys::read_refused;
+use crate::service::local::reads::read_refused;
 use crate::service::time::left;
-use crate::service::{ErrorCode, MaintenanceOps, Permit, RequestError, Service};
+use crate::service::{ErrorCode, Permit, RequestError};
 use crate::types::{ClusterId, LogIndex};
 
 /// The pause between two pages once the reader has caught up. Empty pages tell it that the member is in touch.
@@ -57,51 +58,50 @@ impl ArchiveReports {
     }
 }
 
-impl MaintenanceOps<'_> {
+impl MaintenanceOps {
     /// Keeps an archiver's report in this node's memory. It is not replicated, because the archiver would then have to archive it.
-    pub(crate) fn note_archive(self, progress: ArchiveProgress) -> Result<(), RequestError> {
-        let (cluster_id, ..) = self.0.handle()?.identity();
+    pub(crate) fn note_archive(&self, progress: ArchiveProgress) -> Result<(), RequestError> {
+        let (cluster_id, ..) = self.local.handle()?.identity();
         if progress.cluster_id != cluster_id {
             let detail =
                 format!("the report is about cluster {}, but this is {cluster_id}", progress.cluster_id);
             return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
-        *self.0.maintenance.archive.0.lock().unwrap_or_else(PoisonError::into_inner) =
+        *self.state.archive.0.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((progress, Instant::now()));
         Ok(())
     }
 
     async fn archive_page(
-        self,
+        &self,
         permit: &Permit,
         from: Option<LogIndex>,
         deadline: Instant,
     ) -> Result<(Bytes, LogIndex, bool), RequestError> {
-        self.0.keys().read_barrier(deadline).await?;
-        let page = self.0.handle()?.archive_page(from, left(deadline)?).await.map_err(read_refused)?;
+        self.local.read_barrier(deadline).await?;
+        let page = self.local.handle()?.archive_page(from, left(deadline)?).await.map_err(read_refused)?;
         // The page may hold the entry that enables authentication, or that revokes the role.
-        self.0.access().require_root(permit, deadline).await.map(|()| page)
+        self.access.require_root(permit, deadline).await.map(|()| page)
     }
-}
 
-/// Streams pages of applied entries from `from` on, or from now on. The stream ends when this member loses its quorum, or
-/// `permit` the role `root`.
-pub(crate) async fn archive_pages(
-    service: Arc<Service>,
-    permit: Permit,
-    from: Option<LogIndex>,
-    deadline: Instant,
-) -> Result<impl Stream<Item = Bytes> + Send + use<>, RequestError> {
-    let (first, next, has_more) = service.maintenance().archive_page(&permit, from, deadline).await?;
-    let state = (Arc::clone(&service), permit.clone(), next, has_more);
-    let rest = stream::unfold(state, |(service, permit, next, has_more)| async move {
-        if !has_more {
-            sleep(PAGE_INTERVAL).await;
-        }
-        let deadline = service.time(Instant::now(), None).deadline();
-        let (page, next, has_more) =
-            service.maintenance().archive_page(&permit, Some(next), deadline).await.ok()?;
-        Some((page, (service, permit, next, has_more)))
-    });
-    service.lifecycle().limit_event_stream(permit.holder(), stream::iter([first]).chain(rest))
+    /// Streams pages of applied entries from `from` on, or from now on. The stream ends when this member loses its quorum, or
+    /// `permit` the role `root`.
+    pub(crate) async fn archive_pages(
+        self: &Arc<Self>,
+        permit: Permit,
+        from: Option<LogIndex>,
+        deadline: Instant,
+    ) -> Result<impl Stream<Item = Bytes> + Send + use<>, RequestError> {
+        let (first, next, has_more) = self.archive_page(&permit, from, deadline).await?;
+        let state = (Arc::clone(self), permit.clone(), next, has_more);
+        let rest = stream::unfold(state, |(this, permit, next, has_more)| async move {
+            if !has_more {
+                sleep(PAGE_INTERVAL).await;
+            }
+            let deadline = this.local.step_deadline();
+            let (page, next, has_more) = this.archive_page(&permit, Some(next), deadline).await.ok()?;
+            Some((page, (this, permit, next, has_more)))
+        });
+        self.local.limit_event_stream(permit.holder(), stream::iter([first]).chain(rest))
+    }
 }

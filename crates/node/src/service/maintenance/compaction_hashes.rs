@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 
+use super::MaintenanceOps;
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
 use crate::kv::View;
-use crate::service::MaintenanceOps;
 use crate::time_slice::in_background;
 use crate::types::Revision;
 
@@ -69,19 +69,19 @@ impl CompactionHashes {
     }
 }
 
-impl MaintenanceOps<'_> {
+impl MaintenanceOps {
     /// Sets how compactions are hashed if [`RuleSettings::hashes_compactions`](crate::service::RuleSettings) asks for it.
-    pub(crate) fn hash_compactions_with(self, hash_state: HashState) {
-        let _ = self.0.maintenance.hashes.hash_state.set(hash_state);
+    pub(crate) fn hash_compactions_with(&self, hash_state: HashState) {
+        let _ = self.state.hashes.hash_state.set(hash_state);
         self.follow_compactions();
     }
 
     /// Does nothing until both the hash function and the replica are there.
-    pub(in crate::service) fn follow_compactions(self) {
+    pub(in crate::service) fn follow_compactions(&self) {
         if let (true, Some(hash_state), Ok(replica)) =
-            (self.0.rules.hashes_compactions, self.0.maintenance.hashes.hash_state.get(), self.0.handle())
+            (self.local.rules.hashes_compactions, self.state.hashes.hash_state.get(), self.local.handle())
         {
-            self.0.maintenance.hashes.follow(replica, *hash_state);
+            self.state.hashes.follow(replica, *hash_state);
         }
     }
 }

@@ -20,9 +20,12 @@ use tokio::time::Instant;
 use self::archive::ArchiveReports;
 use self::compaction_hashes::CompactionHashes;
 use self::snapshot_slots::{DownloadSlot, SnapshotSlots};
-use super::keys::read_refused;
+use super::access::AccessOps;
+use super::local::LocalReplica;
+use super::local::reads::read_refused;
+use super::meters::MeterOps;
 use super::time::left;
-use super::{ErrorCode, MaintenanceOps, Permit, RequestError};
+use super::{ErrorCode, Permit, RequestError};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{NextEvent, Save, unix_ms};
 use crate::ledger::{Holder, Ledger, Resource};
@@ -69,7 +72,15 @@ pub struct Backup<S> {
     pub pieces: S,
 }
 
-impl MaintenanceOps<'_> {
+/// Snapshots, archives, hashes, events and the log.
+pub(crate) struct MaintenanceOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) meters: Arc<MeterOps>,
+    pub(super) access: Arc<AccessOps>,
+    pub(super) state: Arc<Upkeep>,
+}
+
+impl MaintenanceOps {
     /// Changes what this process logs, until it ends.
     ///
     /// # Errors
@@ -80,29 +91,28 @@ impl MaintenanceOps<'_> {
 
     /// A snapshot, streamed while the cluster continues to serve.
     pub(crate) async fn snapshot_by(
-        self,
+        &self,
         permit: &Permit,
         format: WriteBackup,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
-        let replica = self.0.handle()?;
+        let replica = self.local.handle()?;
         let turn = self
-            .0
-            .maintenance
+            .state
             .snapshots
-            .take(permit.holder(), self.0.settings.snapshot_pace_time, deadline)
+            .take(permit.holder(), self.local.settings.snapshot_pace_time, deadline)
             .await?;
         // Even a stale one: it could hang halfway, when the client can no longer turn to another member.
-        self.0.oversight.check_fit()?;
-        drop(self.0.keys().fresh(consistency, deadline).await?);
+        self.local.oversight.check_fit()?;
+        drop(self.local.fresh(consistency, deadline).await?);
         let save = replica.stale_snapshot(left(deadline)?).await.map_err(read_refused)?;
-        let oversight = Arc::clone(&self.0.oversight);
+        let oversight = Arc::clone(&self.local.oversight);
         let (cluster_id, revision) = (save.about().cluster_id, save.about().revision);
         let (pieces_in, pieces) = mpsc::channel(PIECES_AHEAD);
         let (end_in, end) = oneshot::channel();
         let runtime = Handle::current();
-        let payer = self.0.meters().payer(permit);
+        let payer = self.meters.payer(permit);
         spawn_blocking(move || {
             // What the snapshot holds is released before its slot is free.
             let is_whole = in_background(|| send(format, save, &runtime, &pieces_in, &turn, &payer));
@@ -127,14 +137,14 @@ impl MaintenanceOps<'_> {
 
     /// As [`MaintenanceOps::snapshot_by`], if `permit` holds the role `root` in a state that is no older than the snapshot.
     pub(crate) async fn snapshot(
-        self,
+        &self,
         permit: &Permit,
         format: WriteBackup,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         let backup = self.snapshot_by(permit, format, consistency, deadline).await?;
-        self.0.access().require_root(permit, deadline).await.map(|()| backup)
+        self.access.require_root(permit, deadline).await.map(|()| backup)
     }
 
     /// What this node observes, from behind the event of number `after` on, until the replica ends or the server stops.
@@ -142,12 +152,12 @@ impl MaintenanceOps<'_> {
     /// # Errors
     /// There are too many such streams, or no replica runs yet.
     pub(crate) fn follow_events(
-        self,
+        &self,
         holder: &Holder,
         after: Option<u64>,
     ) -> Result<impl Stream<Item = NextEvent> + Send + use<>, RequestError> {
-        let events = self.0.handle()?.events(after);
-        self.0.lifecycle().limit_event_stream(
+        let events = self.local.handle()?.events(after);
+        self.local.limit_event_stream(
             holder,
             stream::unfold(events, |mut events| async move {
                 let next = events.next().await?;

@@ -4,7 +4,7 @@ mod reservations;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
@@ -12,8 +12,10 @@ use kuberaft_runtime::internal::MemberUrls;
 use kuberaft_types::internal::{Backoff, shown_name};
 use tokio::time::{Instant, sleep};
 
+use super::local::{LocalReplica, MemberLookup, started};
+use super::rule_settings::ConnectedFor;
 use super::time::left;
-use super::{ConnectedFor, ErrorCode, MemberLookup, MemberOps, RequestError};
+use super::{ErrorCode, RequestError};
 use crate::driver::{Configuration, Handle, NewMember, ReplicaStatus};
 use crate::membership::internal::{MemberSilence, replacement};
 use crate::membership::{
@@ -67,13 +69,20 @@ pub struct JoinRules {
     pub pods: Option<Arc<dyn PodCheck>>,
 }
 
-impl MemberOps<'_> {
+/// Lists and changes members.
+pub struct MemberOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) connected_for: Option<ConnectedFor>,
+    pub(super) state: Arc<OnceLock<MemberLinks>>,
+}
+
+impl MemberOps {
     /// Returns the replica's status.
     ///
     /// # Errors
     /// What this node waits for before it has a replica.
-    pub fn status(self) -> Result<ReplicaStatus, RequestError> {
-        Ok(self.0.handle()?.status())
+    pub fn status(&self) -> Result<ReplicaStatus, RequestError> {
+        Ok(self.local.handle()?.status())
     }
 
     /// Changes members or leaders, wherever the leader is. Returns the index of the entry that did it.
@@ -81,7 +90,7 @@ impl MemberOps<'_> {
     /// # Errors
     /// Why it was not done, or that this is not known.
     pub(crate) async fn change_cluster(
-        self,
+        &self,
         request: AdminRequest,
         deadline: Instant,
     ) -> Result<LogIndex, RequestError> {
@@ -90,20 +99,20 @@ impl MemberOps<'_> {
             change.add.iter().try_for_each(check_new_member).map_err(invalid)?;
             change.addresses.iter().try_for_each(|(_, address)| check_peer_addr(address)).map_err(invalid)?;
         }
-        let administrator = &self.0.running()?.members.administrator;
+        let administrator = &started(&self.state, &self.local.oversight)?.administrator;
         Ok(administrator.anywhere(request, left(deadline)?).await?)
     }
 
-    /// As [`Service::administer`](crate::service::Service::administer), once and only while this node leads: for what a leader does by itself.
+    /// As [`MemberOps::change_cluster`], once and only while this node leads: for what a leader does by itself.
     ///
     /// # Errors
     /// Why it was not done, or that this is not known.
     pub async fn change_cluster_here(
-        self,
+        &self,
         request: AdminRequest,
         timeout: Duration,
     ) -> Result<LogIndex, RequestError> {
-        let administrator = &self.0.running()?.members.administrator;
+        let administrator = &started(&self.state, &self.local.oversight)?.administrator;
         Ok(administrator.at_leader(request, false, timeout).await?)
     }
 
@@ -111,7 +120,7 @@ impl MemberOps<'_> {
     ///
     /// # Errors
     /// No member is called so, or no replica runs yet.
-    pub(crate) fn resolve(self, text: &str) -> Result<NodeId, RequestError> {
+    pub(crate) fn resolve(&self, text: &str) -> Result<NodeId, RequestError> {
         let configuration = self.status()?.configuration;
         let members = configuration.members();
         let named = members.iter().find(|(_, member)| member.name == text).map(|(id, _)| *id);
@@ -122,8 +131,8 @@ impl MemberOps<'_> {
     }
 
     /// The other members, as far as this node knows them.
-    pub(crate) fn others(self) -> Vec<(NodeId, String)> {
-        let Ok(replica) = self.0.handle() else { return Vec::new() };
+    pub(crate) fn others(&self) -> Vec<(NodeId, String)> {
+        let Ok(replica) = self.local.handle() else { return Vec::new() };
         let status = replica.status();
         let members = status.configuration.members();
         let others = members.iter().filter(|(id, _)| **id != status.node_id);
@@ -134,8 +143,8 @@ impl MemberOps<'_> {
     ///
     /// # Errors
     /// No replica runs yet.
-    pub(crate) fn listen_to(self, member: NodeId) -> Result<HeardReports, RequestError> {
-        Ok((self.0.running()?.members.listen_to)(member))
+    pub(crate) fn listen_to(&self, member: NodeId) -> Result<HeardReports, RequestError> {
+        Ok((started(&self.state, &self.local.oversight)?.listen_to)(member))
     }
 }
 

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::MemberOps;
 use crate::driver::Change;
 use crate::membership::{AdminError, AdminReason, AdminRequest, Reservation};
-use crate::service::{MemberOps, RequestError, random_id};
+use crate::service::RequestError;
+use crate::service::random::random_id;
 use crate::types::{LogIndex, NodeId};
 
 /// A change of members may take longer than other requests.
@@ -16,19 +18,19 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long this node then waits to learn of the change.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl MemberOps<'_> {
+impl MemberOps {
     /// Reserves a new id for the node that will start at `peer_addr`.
     ///
     /// # Errors
     /// A member has this address, or as [`MemberOps::change_cluster`].
     pub(crate) async fn add_reservation(
-        self,
+        &self,
         peer_addr: String,
         stays_learner: bool,
         deadline: Instant,
     ) -> Result<NodeId, RequestError> {
         self.check_health(None)?;
-        self.0.keys().read_barrier(deadline).await?;
+        self.local.read_barrier(deadline).await?;
         let index = self.check_address_is_free(&peer_addr, None)?;
         let id = NodeId(random_id()?.max(1));
         let add = vec![Reservation(id).placeholder(peer_addr, stays_learner)];
@@ -40,7 +42,7 @@ impl MemberOps<'_> {
     ///
     /// # Errors
     /// As [`MemberOps::change_cluster`].
-    pub(crate) async fn remove_by_id(self, id: NodeId, deadline: Instant) -> Result<(), RequestError> {
+    pub(crate) async fn remove_by_id(&self, id: NodeId, deadline: Instant) -> Result<(), RequestError> {
         self.check_health(Some(id))?;
         let remove = vec![self.configured_id(id, deadline).await?];
         self.change_members(Change { remove, ..Change::default() }, None).await
@@ -49,9 +51,9 @@ impl MemberOps<'_> {
     /// Changes the address of a member or a reservation.
     ///
     /// # Errors
-    /// Another member has this address, or as [`Service::administer`](crate::service::Service::administer).
+    /// Another member has this address, or as [`MemberOps::change_cluster`].
     pub async fn move_by_id(
-        self,
+        &self,
         id: NodeId,
         peer_addr: String,
         deadline: Instant,
@@ -66,7 +68,7 @@ impl MemberOps<'_> {
     ///
     /// # Errors
     /// Its node has not started, or as [`MemberOps::change_cluster`].
-    pub(crate) async fn promote_by_id(self, id: NodeId, deadline: Instant) -> Result<(), RequestError> {
+    pub(crate) async fn promote_by_id(&self, id: NodeId, deadline: Instant) -> Result<(), RequestError> {
         if self.configured_id(id, deadline).await? != id {
             // Callers repeat the request after this error.
             return Err(AdminError::new(AdminReason::NotCaughtUp, "the node has not started").into());
@@ -75,8 +77,8 @@ impl MemberOps<'_> {
     }
 
     /// Refuses at once to add a member, or to remove `leaving`, if too few voters are connected for that.
-    fn check_health(self, leaving: Option<NodeId>) -> Result<(), RequestError> {
-        let (Some(connected_for), status) = (&self.0.members.connected_for, self.status()?) else {
+    fn check_health(&self, leaving: Option<NodeId>) -> Result<(), RequestError> {
+        let (Some(connected_for), status) = (&self.connected_for, self.status()?) else {
             return Ok(());
         };
         let voters = &status.configuration.voters;
@@ -87,7 +89,7 @@ impl MemberOps<'_> {
         };
         let is_up = |id| voters.contains_key(&id) && (id == status.node_id || connected_for(id).is_some());
         let is_majority = |count: usize, of: usize| count > of / 2;
-        let is_healthy = match (leaving, self.0.rules.settle_time) {
+        let is_healthy = match (leaving, self.local.rules.settle_time) {
             _ if voters.len() == 1 => true,
             (None, Some(time)) => is_majority(connected(time), voters.len() + 1),
             (Some(id), time) if is_up(id) => {
@@ -101,27 +103,31 @@ impl MemberOps<'_> {
     }
 
     /// Returns when this node knows of the change, too, unless the change has removed this node.
-    async fn change_members(self, change: Change, expected: Option<LogIndex>) -> Result<(), RequestError> {
+    async fn change_members(&self, change: Change, expected: Option<LogIndex>) -> Result<(), RequestError> {
         let stays = !change.remove.contains(&self.status()?.node_id);
         self.change_cluster(AdminRequest::Change { change, expected }, Instant::now() + CHANGE_TIMEOUT)
             .await?;
         if stays {
             // The change is made. A failure only means that this node's list of members may be old.
-            let _ = self.0.keys().read_barrier(Instant::now() + CATCH_UP_TIMEOUT).await;
+            let _ = self.local.read_barrier(Instant::now() + CATCH_UP_TIMEOUT).await;
         }
         Ok(())
     }
 
     /// The id that the configuration has for what clients know as member `id`.
-    async fn configured_id(self, id: NodeId, deadline: Instant) -> Result<NodeId, RequestError> {
-        self.0.keys().read_barrier(deadline).await?;
+    async fn configured_id(&self, id: NodeId, deadline: Instant) -> Result<NodeId, RequestError> {
+        self.local.read_barrier(deadline).await?;
         let configuration = self.status()?.configuration;
         let placeholder = Reservation(id).placeholder_id();
         Ok(Reservation::held_by(&configuration, placeholder).map_or(id, |_| placeholder))
     }
 
     /// Returns the index of a configuration in which no other member than `owner` has the address.
-    fn check_address_is_free(self, peer_addr: &str, owner: Option<NodeId>) -> Result<LogIndex, RequestError> {
+    fn check_address_is_free(
+        &self,
+        peer_addr: &str,
+        owner: Option<NodeId>,
+    ) -> Result<LogIndex, RequestError> {
         let status = self.status()?;
         let mut others = status.configuration.members().into_iter().filter(|(id, _)| Some(*id) != owner);
         if others.any(|(_, member)| member.peer_addr.as_deref() == Some(peer_addr)) {

@@ -3,30 +3,30 @@
 use kuberaft_core::internal::Finalization;
 use tokio::time::Instant;
 
+use super::MemberOps;
 use crate::client::internal::RollbackReport;
 use crate::driver::{Change, Configuration, Handle, ReplicaStatus};
 use crate::membership::{AdminError, AdminReason, AdminRequest};
-use crate::service::{MemberOps, RequestError};
+use crate::service::RequestError;
 use crate::types::{FeatureLevel, LogIndex};
 
 /// The feature level of the previous release.
 const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel(9);
 
-impl MemberOps<'_> {
+impl MemberOps {
     /// Returns the replica's status and, once this node has the cluster's state, whether a rollback is possible.
     ///
     /// They come together because the feature level can rise between two reads, and a response would contradict itself.
-    pub(crate) fn status_and_rollback(self) -> (Option<ReplicaStatus>, Option<RollbackReport>) {
+    pub(crate) fn status_and_rollback(&self) -> (Option<ReplicaStatus>, Option<RollbackReport>) {
         // Read first, so that a level from before this node caught up is not taken as current.
-        let (has_state, may_be_stale) =
-            (self.0.lifecycle().check_state().is_ok(), !self.0.lifecycle().has_caught_up());
-        let status = self.0.handle().ok().map(Handle::status);
+        let (has_state, may_be_stale) = (self.local.check_state().is_ok(), !self.local.has_caught_up());
+        let status = self.local.handle().ok().map(Handle::status);
         let level = status.as_ref().filter(|_| has_state).map(|status| status.configuration.feature_level);
         (status, level.map(|level| self.rollback(level, may_be_stale)))
     }
 
-    fn rollback(self, level: FeatureLevel, may_be_stale: bool) -> RollbackReport {
-        let own = self.0.settings.feature_level;
+    fn rollback(&self, level: FeatureLevel, may_be_stale: bool) -> RollbackReport {
+        let own = self.local.settings.feature_level;
         if may_be_stale && level < own {
             let summary = format!(
                 "A rollback to a version with feature level {level} is possible, unless the upgrade was finalized while this \
@@ -34,11 +34,12 @@ impl MemberOps<'_> {
             );
             return RollbackReport { possible: true, summary, finalizes_in_s: None, settled: false };
         }
-        let report = describe(level, own, self.0.oversight.state().facts.finalization);
+        let report = describe(level, own, self.local.oversight.state().facts.finalization);
         // A new cluster goes from the first level straight to its own. An upgraded one starts with a level between them.
         let first = Configuration::default().feature_level;
         let was_upgraded = self
-            .0
+            .local
+            .state
             .running
             .get()
             .is_some_and(|running| first < running.level_at_start && running.level_at_start < own);
@@ -46,12 +47,12 @@ impl MemberOps<'_> {
     }
 
     /// Raises the cluster to its members' level, and returns the index of the configuration that has it.
-    pub(crate) async fn finalize_upgrade(self, deadline: Instant) -> Result<LogIndex, RequestError> {
-        self.0.keys().read_barrier(deadline).await?;
+    pub(crate) async fn finalize_upgrade(&self, deadline: Instant) -> Result<LogIndex, RequestError> {
+        self.local.read_barrier(deadline).await?;
         let status = self.status()?;
-        let own = self.0.settings.feature_level;
+        let own = self.local.settings.feature_level;
         let is_final = status.configuration.feature_level >= own;
-        let state = self.0.oversight.state();
+        let state = self.local.oversight.state();
         for (id, member) in status.configuration.members().into_iter().filter(|(id, _)| *id != status.node_id)
         {
             let obstacle = match state.levels.get(&id).copied() {
@@ -59,7 +60,7 @@ impl MemberOps<'_> {
                 None if !is_final => "is not responding; start it or remove it first".to_owned(),
                 Some(level) if level != own => format!(
                     "supports feature level {level}, and {} level {own}; upgrade all members first",
-                    self.0.node.name
+                    self.local.node.name
                 ),
                 _ => continue,
             };

@@ -134,7 +134,7 @@ impl LoadMeter {
     }
 
     /// Sums up the last minute, including what no sample has yet.
-    pub(super) fn latencies(&self) -> MemberLatency {
+    pub(in crate::service) fn latencies(&self) -> MemberLatency {
         let ring = self.ring.borrow();
         let mut sum = MemberLatency {
             failed: self.failed.load(Ordering::Relaxed),

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::MeterOps;
 use crate::client::internal::SlowRequest;
 use crate::driver::unix_ms;
-use crate::service::MeterOps;
-use crate::service::access::explain::shown_keys;
+use crate::service::explain::shown_keys;
 use crate::traffic::RequestNotes;
 
 /// People notice far less than what is worth a warning in the log.
@@ -37,15 +37,15 @@ impl SlowRequests {
     }
 }
 
-impl MeterOps<'_> {
-    pub(crate) fn is_slow(self, took: Duration) -> bool {
-        took >= SLOW_IN_TOP.min(self.0.settings.slow_request)
+impl MeterOps {
+    pub(crate) fn is_slow(&self, took: Duration) -> bool {
+        took >= SLOW_IN_TOP.min(self.local.settings.slow_request)
     }
 
     /// Offers a slow request to the log and, if it `is_for_top`, to `top`. `describe` returns its name and status.
     #[cold]
     pub(crate) fn note_slow(
-        self,
+        &self,
         notes: &RequestNotes,
         time: Range<Instant>,
         is_for_top: bool,
@@ -61,7 +61,7 @@ impl MeterOps<'_> {
                 .map(|(keys, has_more)| shown_keys(&keys) + if has_more { " and others" } else { "" });
             SlowRequest {
                 time_ms: unix_ms(),
-                member: self.0.node.name.clone(),
+                member: self.local.node.name.clone(),
                 request,
                 status,
                 took_ms: millis(took),
@@ -77,17 +77,17 @@ impl MeterOps<'_> {
             }
         };
         if is_for_top {
-            self.0.meters.traffic.keep_slow(millis(took), time.end, describe);
+            self.state.traffic.keep_slow(millis(took), time.end, describe);
         }
         self.log_slow(took, describe);
     }
 
-    pub(crate) fn log_slow(self, took: Duration, describe: impl FnOnce() -> SlowRequest) {
-        if took < self.0.settings.slow_request {
+    pub(crate) fn log_slow(&self, took: Duration, describe: impl FnOnce() -> SlowRequest) {
+        if took < self.local.settings.slow_request {
             return;
         }
         let noted =
-            self.0.meters.slow_requests.lock().unwrap_or_else(PoisonError::into_inner).note(Instant::now());
+            self.state.slow_requests.lock().unwrap_or_else(PoisonError::into_inner).note(Instant::now());
         let Some(more) = noted else { return };
         let slow = describe();
         // `kuberaft report` cuts a line at `client`, so all that clients chose comes after it.

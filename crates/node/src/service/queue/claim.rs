@@ -15,6 +15,7 @@ use smallvec::smallvec;
 
 #[cfg(not(feature = "fuzzing"))]
 use self::unchanged as still_own;
+use super::QueueOps;
 #[cfg(feature = "fuzzing")]
 use super::planted::still_own;
 use crate::driver::WriteOutcome;
@@ -22,7 +23,8 @@ use crate::kv::{
     Command, Compare, CompareTarget, IdempotencyKey, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row,
     Txn, TxnResult,
 };
-use crate::service::{ErrorCode, Permit, RequestError, RequestFailure, Service, random_id};
+use crate::service::random::random_id;
+use crate::service::{ErrorCode, Permit, RequestError, RequestFailure};
 use crate::types::Revision;
 
 /// A member that is cut off tries to leave the queue for at least so long. After that, the place ends with its lease.
@@ -37,7 +39,7 @@ pub(super) struct Written {
     pub(super) may_be_held: bool,
 }
 
-pub(super) fn unchanged(_: &Service, written: Written) -> CompareTarget {
+pub(super) fn unchanged(_: &QueueOps, written: Written) -> CompareTarget {
     CompareTarget::ModRevision(written.revision)
 }
 
@@ -51,14 +53,14 @@ pub(super) struct Claim {
 
 #[derive(Clone)]
 struct KeyWriter {
-    service: Arc<Service>,
+    queues: Arc<QueueOps>,
     permit: Permit,
     key: Bytes,
 }
 
 impl Claim {
-    pub(super) fn new(service: &Arc<Service>, permit: &Permit, key: Bytes) -> Self {
-        let writer = KeyWriter { service: Arc::clone(service), permit: permit.clone(), key };
+    pub(super) fn new(queues: &Arc<QueueOps>, permit: &Permit, key: Bytes) -> Self {
+        let writer = KeyWriter { queues: Arc::clone(queues), permit: permit.clone(), key };
         Self { writer, written: None, pending: None }
     }
 
@@ -117,7 +119,7 @@ impl KeyWriter {
     }
 
     async fn write(&self, command: &Command) -> Result<TxnResult, RequestError> {
-        self.service.keys().write(&self.permit, command.clone(), self.service.step_deadline()).await
+        self.queues.keys.write(&self.permit, command.clone(), self.queues.local.step_deadline()).await
     }
 
     async fn leave(self, mut written: Option<Written>, pending: Option<Command>) {
@@ -126,7 +128,7 @@ impl KeyWriter {
         }
         if let Some(written) = written.filter(|written| !written.may_be_held) {
             let delete = smallvec![Op::Delete(Keys::One(self.key.clone()))];
-            self.insist(&self.only_if(still_own(&self.service, written), delete).into()).await;
+            self.insist(&self.only_if(still_own(&self.queues, written), delete).into()).await;
         }
     }
 
@@ -142,7 +144,7 @@ impl KeyWriter {
                     error.code(),
                     ErrorCode::NoLeader | ErrorCode::NoQuorum | ErrorCode::Timeout | ErrorCode::Overloaded
                 );
-            if !passes || *self.service.lifecycle.draining.borrow() {
+            if !passes || *self.queues.local.state.draining.borrow() {
                 break;
             }
             tokio::time::sleep(pause).await;

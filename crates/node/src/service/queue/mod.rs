@@ -6,12 +6,18 @@ mod claim;
 pub(super) mod planted;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::smallvec;
 
 use self::claim::Claim;
-use super::{ErrorCode, Permit, QueueOps, RequestError, Service, Watch};
+use super::audit::AuditOps;
+use super::keys::KeyOps;
+use super::leases::LeaseOps;
+use super::local::LocalReplica;
+use super::watch::{Watch, WatchOps};
+use super::{ErrorCode, Permit, RequestError};
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
 };
@@ -64,27 +70,38 @@ fn oldest(name: &[u8], limit: u64) -> RangeRequest {
     RangeRequest { limit, sort, ..RangeRequest::new(queue(name)) }
 }
 
-impl QueueOps<'_> {
+/// Locks and elections.
+pub struct QueueOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) audit: Arc<AuditOps>,
+    pub(super) keys: Arc<KeyOps>,
+    pub(super) leasing: Arc<LeaseOps>,
+    pub(super) watches: Arc<WatchOps>,
+    #[cfg(feature = "fuzzing")]
+    pub(super) leaves_by_creation: std::sync::atomic::AtomicBool,
+}
+
+impl QueueOps {
     /// Waits until a client has the lock, or leads. One that is in the queue already keeps its place. Without
     /// `value`, it also keeps the one that it has.
     pub(crate) async fn acquire(
-        self,
+        self: &Arc<Self>,
         permit: &Permit,
         name: &[u8],
         lease: LeaseId,
         value: Option<Bytes>,
     ) -> Result<QueuePlace, QueueError> {
         // A client that could join the queue and not wait in it would hold up all others.
-        self.0.watches().check(permit, &queue(name), self.0.step_deadline()).await?;
+        self.watches.check(permit, &queue(name), self.local.step_deadline()).await?;
         let lease = match lease {
             LeaseId::NONE => {
-                self.0.leasing().grant(permit, None, TTL_SECONDS, self.0.step_deadline()).await?
+                self.leasing.grant(permit, None, TTL_SECONDS, self.local.step_deadline()).await?
             }
             lease => lease,
         };
         let key = Bytes::from([name, b"/", format!("{:x}", lease.0).as_bytes()].concat());
         let put = |value| Op::Put { key: key.clone(), value, lease: Some(lease) };
-        let mut claim = Claim::new(self.0, permit, key.clone());
+        let mut claim = Claim::new(self, permit, key.clone());
         let mut found = None::<Row>;
         loop {
             let written = match &found {
@@ -114,26 +131,26 @@ impl QueueOps<'_> {
         }
     }
 
-    async fn read(self, permit: &Permit, key: &Bytes) -> Result<Option<Row>, RequestError> {
-        let deadline = self.0.step_deadline();
-        Ok(self.0.keys().read(permit, key.clone(), None, Consistency::Linearizable, deadline).await?.0)
+    async fn read(&self, permit: &Permit, key: &Bytes) -> Result<Option<Row>, RequestError> {
+        let deadline = self.local.step_deadline();
+        Ok(self.keys.read(permit, key.clone(), None, Consistency::Linearizable, deadline).await?.0)
     }
 
     /// Whether a key that is gone was deleted as this call had `written` it, or together with its lease.
     async fn has_expired(
-        self,
+        &self,
         permit: &Permit,
         key: &Bytes,
         lease: LeaseId,
         written: Revision,
     ) -> Result<bool, QueueError> {
         Ok(self.next_change(permit, key.clone(), written).await?.is_some_and(|row| row.is_deletion())
-            || self.0.leasing().get(permit, lease, false, self.0.step_deadline()).await?.is_none())
+            || self.leasing.get(permit, lease, false, self.local.step_deadline()).await?.is_none())
     }
 
     /// The key that was created last before `created`, and the revision at which this was seen.
     async fn before(
-        self,
+        &self,
         permit: &Permit,
         name: &[u8],
         created: Revision,
@@ -144,21 +161,21 @@ impl QueueOps<'_> {
             sort: Some(Sort { by: SortBy::CreateRevision, descending: true }),
             ..RangeRequest::new(queue(name))
         };
-        let read = self.0.keys().range(permit, &request, Consistency::Linearizable, self.0.step_deadline());
+        let read = self.keys.range(permit, &request, Consistency::Linearizable, self.local.step_deadline());
         let (found, revision) = read.await?;
         Ok(found.rows.first().map(|row| (row.shared_key(), revision)))
     }
 
     /// Waits for the first change of a key after `since`. Returns `None` if a compaction may have hidden it.
     async fn next_change(
-        self,
+        &self,
         permit: &Permit,
         key: Bytes,
         since: Revision,
     ) -> Result<Option<Row>, QueueError> {
         let delivered = async {
-            let watch = self.0.watches().watch(permit, Keys::One(key), Some(since), self.0.step_deadline());
-            watch.await?.next_audited(self.0).await
+            let watch = self.watches.watch(permit, Keys::One(key), Some(since), self.local.step_deadline());
+            watch.await?.next_audited(&self.audit).await
         };
         match delivered.await {
             Ok(Some(delivery)) => Ok(delivery.changes.first().map(|change| change.row().clone())),
@@ -169,16 +186,16 @@ impl QueueOps<'_> {
     }
 
     /// Leaves the queue; the next client has the lock.
-    pub(crate) async fn leave(self, permit: &Permit, place: &QueuePlace) -> Result<Revision, RequestError> {
+    pub(crate) async fn leave(&self, permit: &Permit, place: &QueuePlace) -> Result<Revision, RequestError> {
         let delete = Op::Delete(Keys::One(place.key.clone()));
         let compares = smallvec![is_created_at(&place.key, place.created)];
         let txn = Txn { compares, success: smallvec![delete], failure: Ops::new() };
-        Ok(self.0.keys().write(permit, txn.into(), self.0.step_deadline()).await?.revision)
+        Ok(self.keys.write(permit, txn.into(), self.local.step_deadline()).await?.revision)
     }
 
     /// Changes the value of a client that leads, or of one that waits.
     pub(crate) async fn proclaim(
-        self,
+        &self,
         permit: &Permit,
         place: &QueuePlace,
         value: Bytes,
@@ -186,32 +203,32 @@ impl QueueOps<'_> {
         let put = Op::Put { key: place.key.clone(), value: Some(value), lease: Some(place.lease) };
         let compares = smallvec![is_created_at(&place.key, place.created)];
         let txn = Txn { compares, success: smallvec![put], failure: Ops::new() };
-        let result = self.0.keys().write(permit, txn.into(), self.0.step_deadline()).await?;
+        let result = self.keys.write(permit, txn.into(), self.local.step_deadline()).await?;
         if result.unmet.is_some() { Err(QueueError::NotQueued) } else { Ok(result.revision) }
     }
 
     /// The clients that want to lead, by the time when they began, and the store's revision.
     pub(crate) async fn candidates(
-        self,
+        &self,
         permit: &Permit,
         name: &[u8],
         limit: u64,
     ) -> Result<(Vec<Row>, Revision), RequestError> {
         let request = oldest(name, limit);
         let (found, revision) =
-            self.0.keys().range(permit, &request, Consistency::Linearizable, self.0.step_deadline()).await?;
+            self.keys.range(permit, &request, Consistency::Linearizable, self.local.step_deadline()).await?;
         Ok((found.rows, revision))
     }
 
     /// Follows who leads, beginning with the present leader.
     pub(crate) async fn observe(
-        self,
+        &self,
         permit: &Permit,
         name: &[u8],
     ) -> Result<ElectionObserver, RequestError> {
         let (found, revision) = self.candidates(permit, name, 0).await?;
         let watch =
-            self.0.watches().watch(permit, queue(name), Some(revision), self.0.step_deadline()).await?;
+            self.watches.watch(permit, queue(name), Some(revision), self.local.step_deadline()).await?;
         let candidates = found.into_iter().map(|row| (rank(&row), row)).collect();
         let mut observer = ElectionObserver { watch, candidates, leaders: VecDeque::new(), latest: None };
         observer.note_leader();
@@ -240,15 +257,15 @@ impl ElectionObserver {
     }
 
     /// Waits for the next leader, or the next value of the present one.
-    pub(crate) async fn next(&mut self, service: &Service) -> Result<Row, QueueError> {
+    pub(crate) async fn next(&mut self, queues: &QueueOps) -> Result<Row, QueueError> {
         loop {
             if let Some(leader) = self.leaders.pop_front() {
-                return Ok(service
-                    .keys()
-                    .load_value(self.watch.permit(), leader, service.step_deadline())
+                return Ok(queues
+                    .keys
+                    .load_value(self.watch.permit(), leader, queues.local.step_deadline())
                     .await?);
             }
-            let delivery = self.watch.next_audited(service).await?.ok_or(QueueError::Stopped)?;
+            let delivery = self.watch.next_audited(&queues.audit).await?.ok_or(QueueError::Stopped)?;
             // Within a revision, there is no moment at which only some of its changes have happened.
             for changes in delivery.changes.chunk_by(|a, b| a.row().mod_revision() == b.row().mod_revision())
             {

@@ -1,20 +1,21 @@
 //! A wrong rule that a test can give a service, to show that the proof on virtual time finds it.
 
+use std::io::{self};
 use std::sync::atomic::Ordering;
 
-use super::claim::{self, Written};
+use super::QueueOps;
+use super::claim::Written;
 use crate::kv::CompareTarget;
-use crate::service::Service;
 
 /// Makes a call that has ended delete its key, even if a later call relies on it.
-pub fn plant_leaving_by_creation(service: &Service) {
-    service.leaves_by_creation.store(true, Ordering::Relaxed);
+pub fn plant_leaving_by_creation(queues: &QueueOps) {
+    queues.leaves_by_creation.store(true, Ordering::Relaxed);
 }
 
-pub(super) fn still_own(service: &Service, written: Written) -> CompareTarget {
-    if service.leaves_by_creation.load(Ordering::Relaxed) {
+pub(super) fn still_own(queues: &QueueOps, written: Written) -> CompareTarget {
+    if queues.leaves_by_creation.load(Ordering::Relaxed) {
         CompareTarget::CreateRevision(written.created)
     } else {
-        claim::unchanged(service, written)
+        claim::unchanged(queues, written)
     }
 }

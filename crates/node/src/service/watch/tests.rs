@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use super::*;
 use crate::driver::MemoryReplica;
 use crate::kv::{Condition, Txn};
-use crate::service::ServiceSettings;
+use crate::service::{Service, ServiceSettings};
 
 #[tokio::test]
 async fn a_watcher_that_is_cancelled_while_it_is_woken_is_not_delivered_to() {

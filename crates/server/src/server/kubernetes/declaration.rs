@@ -16,7 +16,7 @@ use crate::k8s::{Announcement, Announcer, Kube};
 use crate::kv::access::{ACCESS_LEVEL, ROOT};
 use crate::kv::internal::user_named;
 use crate::service::Service;
-use crate::service::internal::{AccessOps, oversight};
+use crate::service::internal::{oversight, parts};
 
 /// Between two checks whether this node leads.
 const LEADER_INTERVAL: Duration = Duration::from_millis(250);
@@ -94,7 +94,8 @@ async fn apply(kube: &Kube, name: &str, replica: &Handle, service: &Service) -> 
             roles: vec![ROOT.into()],
         });
     }
-    AccessOps(service)
+    parts(service)
+        .users
         .apply_declaration(&desired_access(&declaration)?)
         .await
         .map_err(|error| error.to_string())

@@ -18,7 +18,7 @@ use crate::server::joining::Joining;
 use crate::server::overtaken::WitnessCalls;
 use crate::server::{kubernetes, repair};
 use crate::service::Service;
-use crate::service::internal::survey;
+use crate::service::internal::parts;
 use crate::storage::data_dir::internal::{record_notes, record_repairs, state_bytes, works_again};
 use crate::storage::space::free_bytes;
 use crate::storage::{StorageError, kept_aside};
@@ -66,7 +66,7 @@ impl Errands {
             Errand::Probe => {
                 News::Probed(replica.read_barrier(PROBE_TIMEOUT).await.ok().map(|()| replica.applied_index()))
             }
-            Errand::Survey => News::Surveyed(survey(&self.service)),
+            Errand::Survey => News::Surveyed(parts(&self.service).health.survey_now()),
             Errand::Verify => News::Verified(
                 self.blocking(|own| Ok(SupervisedReplica(&own.replica).verify())).await == Some(true),
             ),

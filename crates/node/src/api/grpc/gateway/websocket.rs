@@ -76,8 +76,7 @@ impl Gateway {
         }
         let authorized = self.authorize(route, &mut parts).await;
         // As a stream of events, it ends when the node stops.
-        let turn =
-            self.service.lifecycle().limit_event_stream(&authorized.holder(), stream::pending::<()>())?;
+        let turn = self.service.local().limit_event_stream(&authorized.holder(), stream::pending::<()>())?;
         let origin = parts.extensions.get::<ClientOrigin>().cloned();
         let (gateway, method) = (self.clone(), method.clone());
         let payer = authorized.admitted.as_ref().map(|call| self.service.meters().payer(&call.permit));

@@ -9,7 +9,8 @@ use serde_json::json;
 use super::*;
 use crate::api::http::Scenarios;
 use crate::membership::internal::{MemberSilence, SilenceCause};
-use crate::service::{Administration, ListenToMember};
+use crate::service::Administration;
+use crate::service::internal::ListenToMember;
 
 /// Node 2 says this of itself; nobody else says anything.
 fn node_2_says(report: &'static str) -> ListenToMember {
@@ -26,7 +27,7 @@ fn node_2_says(report: &'static str) -> ListenToMember {
 async fn among(others: ListenToMember, access: Access) -> TestServer {
     let server = TestServer::start_as(TestSettings::default(), access).await;
     let administration = Arc::new(Administration::alone(&server.replica));
-    server.service.lifecycle().serve_from(server.replica.handle.clone(), administration, others);
+    server.service.serve_from(server.replica.handle.clone(), administration, others);
     server
 }
 

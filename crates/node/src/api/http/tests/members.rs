@@ -39,7 +39,7 @@ impl Administrator for Clerk {
 async fn administered(answer: AdminOutcome) -> (TestServer, Arc<Clerk>) {
     let server = TestServer::start_without_replica(TestSettings::default()).await;
     let clerk = Arc::new(Clerk { asked: Mutex::default(), answer });
-    server.service.lifecycle().serve_from(server.replica.handle.clone(), clerk.clone(), no_members());
+    server.service.serve_from(server.replica.handle.clone(), clerk.clone(), no_members());
     (server, clerk)
 }
 

@@ -224,7 +224,7 @@ async fn a_node_that_requires_authentication_serves_no_key_before_it_is_enabled(
     assert_eq!(server.get("/v1/status").await.json()["awaits_auth"], true);
     server
         .service
-        .access()
+        .users()
         .apply_declaration(&crate::api::http::desired_access(&declaration(&["root", "a"])).unwrap())
         .await
         .unwrap();

@@ -166,7 +166,7 @@ impl RequestError {
     }
 
     /// Adds the `missing` permission, if this refuses the request for the lack of one.
-    pub(super) fn naming_permission(self, missing: impl FnOnce() -> Option<String>) -> Self {
+    pub(crate) fn naming_permission(self, missing: impl FnOnce() -> Option<String>) -> Self {
         match (self.failure == RequestFailure::Denied(AccessError::PermissionDenied)).then(missing).flatten()
         {
             Some(missing) => Self { detail: format!("{self}: it needs {missing}").into(), ..self },

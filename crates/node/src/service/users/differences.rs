@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::explain::shown_keys;
 use crate::kv::Keys;
 use crate::kv::access::{Access, AccessChange, Permission, Role, TenantQuota, User};
+use crate::service::explain::shown_keys;
 
 /// A line for each user, role and quota that differs.
 pub(super) fn differences(before: &Access, after: &Access) -> Vec<String> {

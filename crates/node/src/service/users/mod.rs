@@ -1,23 +1,26 @@
 //! Managing users, roles and tenant quotas.
 
+mod differences;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_types::internal::Backoff;
 use tokio::time::Instant;
 
-use super::differences::{differences, effects};
-use super::permit::Permit;
+use self::differences::{differences, effects};
+use super::access::AccessOps;
+use super::audit::{AuditLevel, AuditOps, Subject};
+use super::local::LocalReplica;
+use super::proposals::ProposalOps;
+use super::{ErrorCode, Permit, RequestError};
 use crate::credentials::is_bcrypt;
 use crate::kv::access::{
-    ACCESS_LEVEL, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
+    AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
 };
 use crate::kv::internal::user_named;
-use crate::kv::{Keys, Submission, View, Work};
-use crate::service::audit::{AuditLevel, Subject};
-use crate::service::{AccessOps, ErrorCode, RequestError};
+use crate::kv::{Keys, View};
 use crate::traffic::Payer;
 use crate::types::{Consistency, Password, Revision};
 
@@ -75,10 +78,18 @@ impl VisibleAccess {
     }
 }
 
-impl AccessOps<'_> {
+/// Lists and changes users, roles and tenant quotas.
+pub struct UserOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) audit: Arc<AuditOps>,
+    pub(super) proposals: Arc<ProposalOps>,
+    pub(super) access: Arc<AccessOps>,
+}
+
+impl UserOps {
     /// The hash to store for a new password.
     pub(crate) async fn hash_password(
-        self,
+        &self,
         password: &Password,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
@@ -86,7 +97,7 @@ impl AccessOps<'_> {
             let detail = format!("a password can be at most {} bytes long", Password::BYTES_MAX);
             return Err(RequestError::new(ErrorCode::Invalid, detail));
         }
-        Ok(self.0.auth.passwords.hash(password, deadline).await?)
+        Ok(self.access.auth.passwords.hash(password, deadline).await?)
     }
 
     /// Checks a hash that a client has made by itself.
@@ -99,80 +110,32 @@ impl AccessOps<'_> {
 
     /// Has a change replicated and applied. Returns the store's revision, which it does not change.
     pub(crate) async fn change(
-        self,
+        &self,
         permit: &Permit,
         change: AccessChange,
         deadline: Instant,
     ) -> Result<Revision, RequestError> {
-        let (text, effects) = (change.to_string(), effects(self.0.handle()?.access().access(), &change));
-        let line = self.0.audit().begin(permit, AuditLevel::Admin, Subject::Change(&text, &effects));
-        let changed = self.propose_change(permit, change, deadline).await;
+        let (text, effects) = (change.to_string(), effects(self.local.handle()?.access().access(), &change));
+        let line = self.audit.begin(permit, AuditLevel::Admin, Subject::Change(&text, &effects));
+        let changed = self.proposals.propose_change(permit, change, deadline).await;
         line.end(changed.as_ref().map(|revision| Some(*revision)));
         changed
     }
 
-    pub(super) async fn propose_change(
-        self,
-        permit: &Permit,
-        change: AccessChange,
-        deadline: Instant,
-    ) -> Result<Revision, RequestError> {
-        let submission = Submission {
-            principal: Some(permit.principal.clone()),
-            shown: Vec::new(),
-            work: Work::Access(change),
-        };
-        self.await_access_level(deadline).await;
-        Ok(self.0.keys().propose(permit, submission.encode(), deadline).await?.revision)
-    }
-
-    /// A new cluster raises its feature level just after its first election, and set-up scripts are quicker than that.
-    async fn await_access_level(self, deadline: Instant) {
-        let Ok(replica) = self.0.handle() else { return };
-        let until = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
-        let mut backoff = Backoff::LEADER;
-        while replica.feature_level() < ACCESS_LEVEL && Instant::now() < until {
-            tokio::time::sleep(backoff.pause()).await;
-        }
-    }
-
-    /// Users and roles as of now or, without a quorum, as this node has them. Clients must be able to log in and see a
-    /// node's status during an outage.
-    pub(crate) async fn latest(self, deadline: Instant) -> Result<Arc<View>, RequestError> {
-        let replica = self.0.handle()?;
-        self.0.lifecycle().await_state(deadline).await?;
-        if self.0.has_quorum() {
-            self.0.keys().read_barrier(deadline).await?;
-        }
-        Ok(replica.access())
-    }
-
     /// What `permit` may see of users, roles and quotas as of now.
     pub(crate) async fn visible(
-        self,
+        &self,
         permit: &Permit,
         deadline: Instant,
     ) -> Result<VisibleAccess, RequestError> {
-        let view = self.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?.view();
+        let view =
+            self.access.readable(permit, Need::AnyUser, Consistency::Linearizable, deadline).await?.view();
         Ok(VisibleAccess { view, principal: permit.principal.clone() })
-    }
-
-    /// Refuses a request that its handler found to be outside of what `permit` may see.
-    pub(crate) fn deny(self, permit: &Permit) -> RequestError {
-        self.refuse(
-            permit,
-            permit.explain(AccessError::PermissionDenied).naming_permission(|| Some("the role root".into())),
-        )
-    }
-
-    /// Refuses `permit` unless it holds the role `root`.
-    pub(crate) async fn require_root(self, permit: &Permit, deadline: Instant) -> Result<(), RequestError> {
-        self.check(permit, Need::Root, deadline).await.map_err(|refusal| self.refuse(permit, refusal))
     }
 
     /// Whether `user`, or else the caller, has these rights on `keys`.
     pub(crate) async fn would_allow(
-        self,
+        &self,
         permit: &Permit,
         user: Option<&str>,
         (rights, keys): (&[Right], &Keys),
@@ -182,7 +145,7 @@ impl AccessOps<'_> {
         let view = &visible.view;
         let principal = match user {
             None => permit.principal.clone(),
-            Some(name) if !visible.shows_user(name) => return Err(self.deny(permit)),
+            Some(name) if !visible.shows_user(name) => return Err(self.access.deny(permit)),
             Some(name) if user_named(view.access(), name).is_none() => {
                 return Err(AccessError::UserNotFound.into());
             }
@@ -195,18 +158,18 @@ impl AccessOps<'_> {
     ///
     /// # Errors
     /// The declaration is refused or was not applied, or that is not known.
-    pub async fn apply_declaration(self, desired: &DesiredAccess) -> Result<Vec<String>, RequestError> {
+    pub async fn apply_declaration(&self, desired: &DesiredAccess) -> Result<Vec<String>, RequestError> {
         self.reconcile(&Permit::member(), desired, false).await
     }
 
-    /// As [`AccessOps::apply_declaration`], for a client. A dry run only says what would change.
+    /// As [`UserOps::apply_declaration`], for a client. A dry run only says what would change.
     pub(crate) async fn declare(
-        self,
+        &self,
         permit: &Permit,
         desired: &DesiredAccess,
         is_dry_run: bool,
     ) -> Result<Vec<String>, RequestError> {
-        if self.0.auth.settings.has_own_declaration {
+        if self.access.auth.settings.has_own_declaration {
             let detail =
                 "this cluster's access control is declared in its Helm values, which would undo the change";
             return Err(RequestError::new(ErrorCode::Invalid, detail));
@@ -215,23 +178,23 @@ impl AccessOps<'_> {
     }
 
     async fn reconcile(
-        self,
+        &self,
         permit: &Permit,
         DesiredAccess { declaration, passwords }: &DesiredAccess,
         is_dry_run: bool,
     ) -> Result<Vec<String>, RequestError> {
         let hashing = TIME_PER_PASSWORD.saturating_mul(u32::try_from(passwords.len()).unwrap_or(u32::MAX));
-        let deadline = Instant::now() + self.0.settings.request_timeout + hashing;
-        self.0.keys().read_barrier(deadline).await?;
-        let (view, mut declaration) = (self.0.handle()?.access(), declaration.clone());
-        self.judge(&view, permit, Need::Root)?;
+        let deadline = Instant::now() + self.local.settings.request_timeout + hashing;
+        self.local.read_barrier(deadline).await?;
+        let (view, mut declaration) = (self.local.handle()?.access(), declaration.clone());
+        self.access.judge(&view, permit, Need::Root)?;
         for (name, user) in &mut declaration.users {
             let Some(password) = passwords.get(name) else { continue };
             // A new salt would void the user's tokens.
             let known = user_named(view.access(), name).and_then(User::password_hash);
             let is_same = known.is_some()
                 && self
-                    .0
+                    .access
                     .auth
                     .passwords
                     .verify((None, Payer::default()), (password, known), &false.into(), deadline)
@@ -243,7 +206,7 @@ impl AccessOps<'_> {
         let next = view.access().changed(&change)?;
         if next.is_enabled()
             && !next.users().values().any(User::is_root)
-            && self.0.auth.members_token().is_none()
+            && self.access.auth.members_token().is_none()
         {
             let detail = "the cluster would have no administrator: declare a user with the role `root`, or give the \
                  members a secret with --peer-secret-file";

@@ -1,36 +1,58 @@
 //! What an administrator asks of a follower.
 
+mod status;
+mod warnings;
+
+use std::sync::Arc;
+
 use kuberaft_backup::follow::MANUAL_FENCE;
 use tokio::time::{Instant, timeout_at};
 
-use super::fences::left_fence;
-use super::forwarding::NO_FLAG;
-use super::status::stage_of;
+use super::access::AccessOps;
+use super::follow::FollowOps;
+use super::follow::fences::left_fence;
+use super::follow::forwarding::NO_FLAG;
+use super::follow::status::stage_of;
+use super::keys::KeyOps;
+use super::local::LocalReplica;
+use super::members::MemberOps;
+use super::random::random_id;
+use super::users::UserOps;
+use super::{Permit, RequestError, RequestFailure};
 use crate::client::wire::{FollowAction, FollowStage};
 use crate::driver::unix_ms;
 use crate::kv::access::{AccessChange, AccessError};
 use crate::kv::follow::{FollowChange, FollowFault, FollowState, SourceLink};
 use crate::membership::first_revision;
-use crate::service::{FollowOps, Permit, RequestError, RequestFailure, random_id};
 use crate::types::Revision;
 
-impl FollowOps<'_> {
+/// Promotes, fences and describes a follower.
+pub(crate) struct PromotionOps {
+    pub(super) local: Arc<LocalReplica>,
+    pub(super) following: Arc<FollowOps>,
+    pub(super) access: Arc<AccessOps>,
+    pub(super) users: Arc<UserOps>,
+    pub(super) keys: Arc<KeyOps>,
+    pub(super) members: Arc<MemberOps>,
+}
+
+impl PromotionOps {
     /// Records a command. The leader carries out a promotion or an abort afterwards.
     pub(crate) async fn command(
-        self,
+        &self,
         permit: &Permit,
         action: FollowAction,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        self.0.keys().read_barrier(deadline).await?;
-        let replica = self.0.handle()?;
+        self.local.read_barrier(deadline).await?;
+        let replica = self.local.handle()?;
         let state = replica.access().access().follow().clone();
         if matches!(action, FollowAction::Promote | FollowAction::Forward)
             && state.following().is_some_and(|link| link.fault.is_none())
             && stage_of(&state) != FollowStage::Promoting
         {
             // A source that is wrong or gone is reported at once, and leaves nothing pending.
-            self.catch_up_with_source(deadline).await?;
+            self.following.catch_up_with_source(deadline).await?;
         }
         if action == FollowAction::Abort
             && let Some(link) = state.following().filter(|link| link.fault == Some(FollowFault::Restored))
@@ -54,8 +76,8 @@ impl FollowOps<'_> {
     }
 
     /// Fails unless the source shows that it is not fenced. A recovery has forgotten whether this cluster had fenced it.
-    async fn check_no_fence_left(self, link: &SourceLink, deadline: Instant) -> Result<(), RequestError> {
-        let found = match self.0.follower.get() {
+    async fn check_no_fence_left(&self, link: &SourceLink, deadline: Instant) -> Result<(), RequestError> {
+        let found = match self.following.follower.get() {
             Some(follower) => timeout_at(deadline, follower.look_for_fence(link)).await.map_or_else(
                 |_| Err("it does not respond".into()),
                 |found| found.map_err(|error| error.to_string()),
@@ -73,16 +95,16 @@ impl FollowOps<'_> {
     }
 
     pub(crate) async fn change(
-        self,
+        &self,
         permit: &Permit,
         change: FollowChange,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        match self.0.access().change(permit, AccessChange::Follow(change.into()), deadline).await {
+        match self.users.change(permit, AccessChange::Follow(change.into()), deadline).await {
             Err(error) if error.failure == RequestFailure::Denied(AccessError::WrongPhase) => {
                 Err(RequestError::refused(
                     AccessError::WrongPhase,
-                    obstacle(self.0.handle()?.access().access().follow()),
+                    obstacle(self.local.handle()?.access().access().follow()),
                 ))
             }
             changed => changed.map(drop),

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 use kuberaft_core::internal::{Condition, FindingCode, ReplicaFacts, Survey, condition_of};
 use kuberaft_types::internal::HealthReport;
 
-use super::{HealthOps, Service};
+use super::HealthOps;
 use crate::client::internal::QuotaUsage;
 use crate::driver::internal::{SupervisedReplica, replica_facts};
 use crate::driver::{Handle, ReplicaStatus, unix_ms};
-use crate::kv::View;
-use crate::kv::internal::{lease_bytes, tenants_near_quota};
+use crate::kv::internal::tenants_near_quota;
+use crate::service::local::space::quotas;
 use crate::tls::internal::certificate_expiry;
 use crate::types::NodeId;
 
@@ -24,24 +24,24 @@ fn machine() -> Option<u32> {
     u32::from_str_radix(boot_id.get(..8)?, 16).ok()
 }
 
-/// Returns a survey for the supervisor. It waits for the store's lock.
-#[must_use]
-pub fn survey(service: &Service) -> Survey {
-    service.health().survey(service.handle().ok().map(Handle::status).as_ref())
-}
-
-impl HealthOps<'_> {
+impl HealthOps {
     /// Returns the cluster's health, with this member's part as of `status`.
-    pub(crate) fn report(self, status: Option<&ReplicaStatus>) -> HealthReport {
+    pub(crate) fn report(&self, status: Option<&ReplicaStatus>) -> HealthReport {
         let facts = status.map_or_else(|| ReplicaFacts::blank(NodeId(0)), replica_facts);
-        self.0.oversight.state().assess(&self.0.node.name, &facts, &self.survey(status), unix_ms())
+        self.local.oversight.state().assess(&self.local.node.name, &facts, &self.survey(status), unix_ms())
     }
 
-    fn survey(self, status: Option<&ReplicaStatus>) -> Survey {
+    /// Returns a survey for the supervisor. It waits for the store's lock.
+    #[must_use]
+    pub fn survey_now(&self) -> Survey {
+        self.survey(self.local.handle().ok().map(Handle::status).as_ref())
+    }
+
+    fn survey(&self, status: Option<&ReplicaStatus>) -> Survey {
         // Each silent member has a finding of its own.
         let mut reasons = self.coded_reasons_where(status, |_| true, false);
         reasons.extend(self.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code))));
-        reasons.extend(self.0.mentioned().map(|text| (text, None)));
+        reasons.extend(self.mentioned().map(|text| (text, None)));
         Survey {
             noticed: reasons
                 .iter()
@@ -50,16 +50,16 @@ impl HealthOps<'_> {
                 .chain(self.own_quota_condition())
                 .collect(),
             of_state: self.state_conditions(),
-            machine: *self.0.oversight.machine.get_or_init(machine),
-            archive: self.0.maintenance.archive.latest().map(|state| state.news()),
-            backup_unix_ms: Some(self.0.oversight.backup_unix_ms.load(Ordering::Relaxed))
+            machine: *self.local.oversight.machine.get_or_init(machine),
+            archive: self.maintenance.state.archive.latest().map(|state| state.news()),
+            backup_unix_ms: Some(self.local.oversight.backup_unix_ms.load(Ordering::Relaxed))
                 .filter(|at| *at > 0),
-            copy_bytes: self.0.handle().ok().and_then(|replica| SupervisedReplica(replica).copy_bytes()),
+            copy_bytes: self.local.handle().ok().and_then(|replica| SupervisedReplica(replica).copy_bytes()),
         }
     }
 
-    fn process_conditions(self) -> Vec<Condition> {
-        let notices = self.0.oversight.notices();
+    fn process_conditions(&self) -> Vec<Condition> {
+        let notices = self.local.oversight.notices();
         let certificates: Vec<_> = notices.certificates.iter().map(|port| certificate_expiry(port)).collect();
         let is_plain = certificates.iter().all(|(port, _)| *port != "client");
         let flags = notices.flags.iter().copied().chain(is_plain.then_some(FindingCode::NoClientTls));
@@ -83,9 +83,9 @@ impl HealthOps<'_> {
             .collect()
     }
 
-    fn own_quota_condition(self) -> Option<Condition> {
-        let own = self.0.oversight.notices().own_quotas?;
-        let usages = quotas(&*self.0.handle().ok()?.store()?);
+    fn own_quota_condition(&self) -> Option<Condition> {
+        let own = self.local.oversight.notices().own_quotas?;
+        let usages = quotas(&*self.local.handle().ok()?.store()?);
         // If the cluster's quota is no higher, it has a finding of its own.
         let (usage, own) =
             usages.into_iter().zip(own).find(|(usage, own)| *own < usage.bytes.min(usage.quota_bytes))?;
@@ -95,10 +95,10 @@ impl HealthOps<'_> {
     }
 
     /// Returns what every member can read from the replicated state.
-    fn state_conditions(self) -> Vec<Condition> {
-        let is_raised = !self.raised_alarms().is_empty();
-        let is_open = !self.0.access().is_enabled();
-        let Some(store) = self.0.lifecycle().check_state().and(self.0.handle()).ok().and_then(Handle::store)
+    fn state_conditions(&self) -> Vec<Condition> {
+        let is_raised = !self.local.raised_alarms().is_empty();
+        let is_open = !self.local.is_auth_enabled();
+        let Some(store) = self.local.check_state().and(self.local.handle()).ok().and_then(Handle::store)
         else {
             return Vec::new();
         };
@@ -135,25 +135,9 @@ impl HealthOps<'_> {
     }
 
     /// Returns the quota that will be reached first.
-    pub(crate) fn fuller_quota(self) -> Option<QuotaUsage> {
-        let [total, memory] = quotas(&*self.0.handle().ok()?.store()?);
+    pub(crate) fn fuller_quota(&self) -> Option<QuotaUsage> {
+        let [total, memory] = quotas(&*self.local.handle().ok()?.store()?);
         Some(if memory.percent() > total.percent() { memory } else { total })
             .filter(|usage| usage.quota_bytes > 0)
     }
-}
-
-/// Returns the usage of the quota and of the memory quota.
-pub(super) fn quotas(state: &View) -> [QuotaUsage; 2] {
-    [
-        ("quota", "--quota-bytes", state.live_bytes(), state.quota()),
-        ("memory quota", "--memory-quota-bytes", state.resident_bytes(), state.memory_quota()),
-    ]
-    .map(|(name, flag, bytes, quota)| QuotaUsage {
-        name: name.into(),
-        flag: flag.into(),
-        bytes,
-        quota_bytes: quota.map_or(0, |quota| quota.bytes),
-        leases: state.lease_count(),
-        lease_bytes: lease_bytes(state),
-    })
 }

@@ -6,8 +6,8 @@ use kuberaft_backup::follow::ports::FollowHost;
 use kuberaft_types::internal::shown_key;
 use tokio::time::timeout;
 
-use super::Follower;
 use crate::kv::{Keys, RangeRequest, Row, View};
+use crate::service::follow::Follower;
 use crate::source::SourceKind;
 
 /// The status must not wait for a source that is down.

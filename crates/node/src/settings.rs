@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::AdminAccess;
+use clap::ValueEnum;
+
 use crate::types::FeatureLevel;
 
 /// Limits and times of requests. All limits are inclusive: exactly at the limit is accepted.
@@ -59,4 +60,14 @@ impl Default for ServiceSettings {
             ready_lag_entries_max: 5_000,
         }
     }
+}
+
+/// Where requests of administrators are taken from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum AdminAccess {
+    /// From loopback, and from administrators that show who they are.
+    #[default]
+    Loopback,
+    /// From everywhere.
+    Network,
 }

@@ -6,7 +6,7 @@ use tokio::task::spawn_blocking;
 use crate::driver::Handle;
 use crate::kv::Submission;
 use crate::kv::internal::{COMPRESSION_LEVEL, compress_entry};
-use crate::service::RuleSettings;
+use crate::service::rule_settings::RuleSettings;
 
 /// A smaller value gains too little for the attempt: a Kubernetes Lease of 500 bytes shrinks by a fifth.
 const VALUE_BYTES_MIN: usize = 1 << 10;

@@ -2,38 +2,32 @@
 
 use kuberaft_types::internal::shown_name;
 
+use super::ProposalOps;
 use crate::kv::access::{AccessError, Principal};
 use crate::kv::internal::{
     HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, SubmitError, leases_of_user,
     outcomes_of_user, user_named,
 };
 use crate::kv::{TxnError, View};
-use crate::service::access::permit::Permit;
-use crate::service::findings::quotas;
-use crate::service::{ErrorCode, KeyOps, RequestError};
+use crate::service::local::space::quotas;
+use crate::service::{ErrorCode, Permit, RequestError};
 
-impl KeyOps<'_> {
+impl ProposalOps {
     /// The leases and the outcomes of a tenant, as far as this node has applied.
-    pub(crate) fn holdings_of(self, permit: &Permit) -> Option<(Holding, Holding)> {
+    pub(crate) fn holdings_of(&self, permit: &Permit) -> Option<(Holding, Holding)> {
         let Principal::User { name, .. } = permit.principal() else { return None };
-        let replica = self.0.handle().ok().filter(|replica| replica.feature_level() >= HOLDINGS_LEVEL)?;
+        let replica = self.local.handle().ok().filter(|replica| replica.feature_level() >= HOLDINGS_LEVEL)?;
         let store = replica.store()?;
         let is_tenant = store.access().is_enabled() && !user_named(store.access(), name)?.is_root();
         is_tenant.then(|| (leases_of_user(&store, name), outcomes_of_user(&store, name)))
     }
 
-    /// Returns a test of whether `permit` may learn that a lease is a certain user's.
-    pub(crate) fn shows_lease_user(self, permit: &Permit) -> impl Fn(&str) -> bool {
-        let is_root = self.0.access().is_root(permit);
-        move |user| is_root || matches!(permit.principal(), Principal::User { name, .. } if **name == *user)
-    }
-
     /// Puts the numbers into a refusal, if it is about leases or outcomes.
-    pub(super) fn explain_holdings(self, permit: &Permit, error: SubmitError) -> Option<RequestError> {
+    pub(super) fn explain_holdings(&self, permit: &Permit, error: SubmitError) -> Option<RequestError> {
         let refusal = match error {
             SubmitError::Denied { refusal, .. } => refusal,
             SubmitError::Txn(TxnError::QuotaExceeded) => {
-                return full_of_leases(&*self.0.handle().ok()?.store()?);
+                return full_of_leases(&*self.local.handle().ok()?.store()?);
             }
             SubmitError::Txn(_) | SubmitError::ReadsGone { .. } => return None,
         };
