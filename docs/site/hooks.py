@@ -22,35 +22,48 @@ CONTRIBUTING = "CONTRIBUTING.md"
 CLICKS_MAX = 3
 # Removed pages, and the page that replaces each. GitHub has no redirects, so one that is still linked stays there as a stub.
 REDIRECTS = {
-    "docs/found-bugs.md": "docs/simulator.md",
+    "docs/found-bugs.md": "docs/contribute/simulator.md",
     "docs/etcd-corners.md": "docs/etcd.md",
     "docs/operations.md": "docs/backup.md",
     "docs/kubernetes-backup.md": "docs/backup.md",
     "docs/follow.md": "docs/live-migration.md",
     "docs/memory.md": "docs/disk.md",
-    "docs/page.md": "docs/web-ui.md",
-    "docs/scaling.md": "docs/capacity.md",
-    "docs/parity.md": "docs/hashicorp-raft.md",
+    "docs/page.md": "docs/start/web-ui.md",
+    "docs/scaling.md": "docs/reference/capacity.md",
+    "docs/parity.md": "docs/contribute/hashicorp-raft.md",
     "docs/measured/page.md": "docs/measured/web-ui.md",
 }
+# Pages that left the top of docs/, by their folder.
+FOLDERS = {
+    "start": "tour concepts web-ui scenarios",
+    "install": "production",
+    "move-from-etcd": "from-etcd migration etcd-replace",
+    "develop": "api etcd-recipes rust-client",
+    "operate": "dashboard load-balancers tuning",
+    "protect-data": "standby",
+    "repair": "down slow sick full recovery fix-standby fix-backups",
+    "reference": "commands routes etcd-flags capacity tested chaos glossary early-releases",
+    "contribute": "decisions testing simulator benchmarks releases hashicorp-raft",
+}
+REDIRECTS |= {f"docs/{name}.md": f"docs/{folder}/{name}.md" for folder, names in FOLDERS.items() for name in names.split()}
 STUB = "# Moved\n"
 # Alerts and findings link to these stubs. Each has one link, to the section that is its runbook.
 RUNBOOKS = "docs/runbooks/*.md"
 # Sections that left a page which still exists: by page and old anchor, the new address relative to docs/.
 MOVED = {
     "docs/etcd.md": {
-        "from-an-etcd-to-kuberaft": "migration.md",
-        "with-a-snapshot": "migration.md#with-a-snapshot",
-        "with-a-mirror": "migration.md#with-a-mirror",
-        "etcds-own-suites": "tested.md#etcds-own-suites",
+        "from-an-etcd-to-kuberaft": "move-from-etcd/migration.md",
+        "with-a-snapshot": "move-from-etcd/migration.md#with-a-snapshot",
+        "with-a-mirror": "move-from-etcd/migration.md#with-a-mirror",
+        "etcds-own-suites": "reference/tested.md#etcds-own-suites",
     },
-    "docs/etcd-replace.md": {
-        "migrating-in-place": "migration.md#in-place",
-        "going-back": "migration.md#going-back",
-        "a-kubeadm-control-plane": "migration.md#a-kubeadm-control-plane",
-        "etcds-own-tests": "tested.md#etcds-own-suites",
+    "docs/move-from-etcd/etcd-replace.md": {
+        "migrating-in-place": "move-from-etcd/migration.md#in-place",
+        "going-back": "move-from-etcd/migration.md#going-back",
+        "a-kubeadm-control-plane": "move-from-etcd/migration.md#a-kubeadm-control-plane",
+        "etcds-own-tests": "reference/tested.md#etcds-own-suites",
     },
-    "docs/helm-dependency.md": {"what-is-tested": "tested.md#other-charts"},
+    "docs/helm-dependency.md": {"what-is-tested": "reference/tested.md#other-charts"},
     "docs/kubernetes.md": {
         "backups": "backup.md#scheduled-backups",
         "to-an-object-store": "backup.md#to-an-object-store",
@@ -58,16 +71,16 @@ MOVED = {
         "archive": "archive.md#on-kubernetes",
         "restore-to-a-point-in-time": "archive.md#restore-to-a-point-in-time",
         "encryption": "backup.md#encryption",
-        "copied-volumes": "recovery.md#copied-volumes",
+        "copied-volumes": "repair/recovery.md#copied-volumes",
         "tls": "tls.md#in-kubernetes",
         "measured": "measured/kubernetes.md",
     },
     "docs/backup.md": {
-        "data-of-etcd": "migration.md",
-        "recovery-after-the-loss-of-a-majority": "recovery.md",
-        "an-entry-that-cannot-be-applied": "recovery.md#an-entry-that-cannot-be-applied",
-        "recovery-in-kubernetes": "recovery.md#on-kubernetes",
-        "a-namespace-or-volume-that-was-copied": "recovery.md#copied-volumes",
+        "data-of-etcd": "move-from-etcd/migration.md",
+        "recovery-after-the-loss-of-a-majority": "repair/recovery.md",
+        "an-entry-that-cannot-be-applied": "repair/recovery.md#an-entry-that-cannot-be-applied",
+        "recovery-in-kubernetes": "repair/recovery.md#on-kubernetes",
+        "a-namespace-or-volume-that-was-copied": "repair/recovery.md#copied-volumes",
         "logs-descriptors-liveness": "troubleshooting.md#logs",
         "a-report-of-a-bug": "troubleshooting.md#reporting-a-bug",
         "special-cases-of-a-backup": "backup.md#backup",
@@ -77,8 +90,8 @@ MOVED = {
         "archive": "archive.md#on-kubernetes",
         "restore-to-a-point-in-time": "archive.md#restore-to-a-point-in-time",
     },
-    "docs/api.md": {
-        "event-streams": "routes.md#get-v1events",
+    "docs/develop/api.md": {
+        "event-streams": "reference/routes.md#get-v1events",
         "room-for-leases": "limits.md#room-for-leases",
         "room-for-outcomes": "limits.md#room-for-outcomes",
         "slow-clients": "limits.md#slow-clients",
@@ -86,21 +99,21 @@ MOVED = {
     },
     "docs/archive.md": {"encryption": "backup.md#encryption"},
     "docs/compatibility.md": {
-        "converting-format-5": "early-releases.md#converting-formats-5-and-6",
-        "rolling-back-below-level-7": "early-releases.md#rolling-back-below-level-7",
-        "from-feature-level-3": "early-releases.md#from-feature-level-3",
-        "from-feature-level-0": "early-releases.md#from-feature-level-0",
-        "continuing-an-archive-of-format-1": "early-releases.md#continuing-an-archive-of-format-1",
-        "converting-formats-5-and-6": "early-releases.md#converting-formats-5-and-6",
-        "migrating-format-2": "early-releases.md#migrating-format-2",
-        "comments-in-the-peer-secret-file": "early-releases.md#comments-in-the-peer-secret-file",
-        "the-rust-api": "releases.md#the-rust-api",
-        "the-rust-client": "rust-client.md#other-import-paths",
-        "recording-a-release": "releases.md#recording-a-release",
-        "from-any-010": "early-releases.md#from-any-010",
+        "converting-format-5": "reference/early-releases.md#converting-formats-5-and-6",
+        "rolling-back-below-level-7": "reference/early-releases.md#rolling-back-below-level-7",
+        "from-feature-level-3": "reference/early-releases.md#from-feature-level-3",
+        "from-feature-level-0": "reference/early-releases.md#from-feature-level-0",
+        "continuing-an-archive-of-format-1": "reference/early-releases.md#continuing-an-archive-of-format-1",
+        "converting-formats-5-and-6": "reference/early-releases.md#converting-formats-5-and-6",
+        "migrating-format-2": "reference/early-releases.md#migrating-format-2",
+        "comments-in-the-peer-secret-file": "reference/early-releases.md#comments-in-the-peer-secret-file",
+        "the-rust-api": "contribute/releases.md#the-rust-api",
+        "the-rust-client": "develop/rust-client.md#other-import-paths",
+        "recording-a-release": "contribute/releases.md#recording-a-release",
+        "from-any-010": "reference/early-releases.md#from-any-010",
         "formats": "compatibility.md#which-version-you-have",
     },
-    "docs/capacity.md": {
+    "docs/reference/capacity.md": {
         "members": "sizing.md#members",
         "keys": "sizing.md#sizing-a-member",
         "clients": "sizing.md#clients",
@@ -113,21 +126,21 @@ MOVED = {
         "the-worst-case": "sizing.md#sizing-a-volume",
         "sizing-a-member": "sizing.md#sizing-a-member",
     },
-    "docs/tuning.md": {"choosing-machines": "sizing.md#choosing-machines", "measuring-a-cluster": "sizing.md#measuring-a-cluster"},
+    "docs/operate/tuning.md": {"choosing-machines": "sizing.md#choosing-machines", "measuring-a-cluster": "sizing.md#measuring-a-cluster"},
     # These come from follow.md, whose redirect keeps the anchor.
     "docs/live-migration.md": {
-        "phases": "standby.md#phases",
-        "when-copying-pauses-or-stops": "standby.md#when-copying-pauses-or-stops",
-        "behind-a-fence": "standby.md#behind-a-fence",
+        "phases": "protect-data/standby.md#phases",
+        "when-copying-pauses-or-stops": "protect-data/standby.md#when-copying-pauses-or-stops",
+        "behind-a-fence": "protect-data/standby.md#behind-a-fence",
         "forwarded-requests": "live-migration.md#2-move-the-clients",
         "the-promotion": "live-migration.md#3-promote",
     },
-    "docs/rust-client.md": {"tls-and-credentials": "rust-client.md#connecting", "common-tasks": "rust-client.md#watches-and-caches"},
-    "docs/recovery.md": {"recovering-from-a-script": "cli.md#the-report-of-recover"},
+    "docs/develop/rust-client.md": {"tls-and-credentials": "develop/rust-client.md#connecting", "common-tasks": "develop/rust-client.md#watches-and-caches"},
+    "docs/repair/recovery.md": {"recovering-from-a-script": "cli.md#the-report-of-recover"},
     "docs/repair.md": {"guards": "repair.md#a-repair-is-blocked"},
-    "docs/simulator.md": {"a-follower": "simulator.md#a-secondary", "results": "simulator.md#regular-runs"},
-    "docs/web-ui.md": {"development": "testing.md#the-web-ui"},
-    "docs/tls.md": {"upgrading-members-that-know-no-comments": "early-releases.md#comments-in-the-peer-secret-file"},
+    "docs/contribute/simulator.md": {"a-follower": "contribute/simulator.md#a-secondary", "results": "contribute/simulator.md#regular-runs"},
+    "docs/start/web-ui.md": {"development": "contribute/testing.md#the-web-ui"},
+    "docs/tls.md": {"upgrading-members-that-know-no-comments": "reference/early-releases.md#comments-in-the-peer-secret-file"},
 }
 REPOSITORY = "https://github.com/kuberaft/kuberaft/blob/main/"
 # Code, which stays as it is, or the target of a link with its anchor.

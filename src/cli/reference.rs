@@ -83,7 +83,7 @@ fn commands() -> String {
     let cli = Cli::command();
     let mut page = format!(
         "# Commands and flags\n\n{GENERATED}\n\n`kuberaft COMMAND --help` prints the same, with examples. \
-         [Command line](cli.md) explains contexts, configuration and units.\n\n## Connection flags\n"
+         [Command line](../cli.md) explains contexts, configuration and units.\n\n## Connection flags\n"
     );
     let get = cli.find_subcommand("get").unwrap();
     page.push_str(&table("Flag", get.get_arguments().filter(|argument| argument.is_hide_short_help_set())));
@@ -109,7 +109,7 @@ fn limits() -> String {
     };
     let flags = table("Flag", cli.find_subcommand("serve").unwrap().get_arguments().filter(is_limit));
     let mut page = format!(
-        "# Limits\n\n{GENERATED}\n\nThe HTTP API's page explains [what happens at a limit](api.md#limits), and the guarantees cover \
+        "# Limits\n\n{GENERATED}\n\nThe HTTP API's page explains [what happens at a limit](develop/api.md#limits), and the guarantees cover \
          [costly requests](guarantees.md#costly-requests).\n\n## Configurable\n\nThese are flags of `kuberaft serve`. The memory \
          limit is that of the cgroup, or else the machine's memory.\n{flags}\n## Fixed\n\n| Resource | Maximum |\n| --- | ---: |\n"
     );
@@ -135,7 +135,7 @@ fn limits() -> String {
 
 #[test]
 fn the_reference_pages_match_the_program() {
-    for (name, expected) in [("commands.md", commands()), ("limits.md", limits())] {
+    for (name, expected) in [("reference/commands.md", commands()), ("limits.md", limits())] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name);
         if std::env::var_os("KUBERAFT_TEST_UPDATE").is_some() {
             std::fs::write(&path, &expected).unwrap();

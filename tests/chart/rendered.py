@@ -14,6 +14,7 @@ import base64
 import copy
 import difflib
 import functools
+import glob
 import json
 import os
 import re
@@ -351,7 +352,7 @@ def spoiled(documents):
 def in_documentation():
     """Manifests in the fenced blocks of the documentation."""
     for folder in ("docs", os.path.join("charts", "kuberaft")):
-        for name in sorted(os.listdir(os.path.join(ROOT, folder))):
+        for name in sorted(glob.glob("**", root_dir=os.path.join(ROOT, folder), recursive=True)):
             if name.endswith(".md"):
                 blocks = re.findall(r"^ *```yaml\n(.*?)^ *```", read(os.path.join(ROOT, folder, name)), re.M | re.S)
                 for document in (one for block in blocks for one in yaml.safe_load_all(textwrap.dedent(block))):
@@ -413,7 +414,7 @@ def check_network_policy(name, documents):
 
     # The pod that binds the backups' claim connects to nothing.
     pods = [(key, labels) for key, labels, _ in pod_templates(documents) if labels["app.kubernetes.io/component"] != "bind"]
-    recover = read(os.path.join(ROOT, "docs", "recovery.md")).partition("# recover.yaml")[2].partition("```")[0]
+    recover = read(os.path.join(ROOT, "docs", "repair/recovery.md")).partition("# recover.yaml")[2].partition("```")[0]
     recover = next(yaml.safe_load_all(textwrap.dedent("  " + recover)))
     # For another release than that of the page.
     names = documents["StatefulSet *"]["spec"]["selector"]["matchLabels"]

@@ -80,7 +80,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--update", action="store_true", help="rewrite the copies from their sources")
     options = parser.parse_args()
-    copies = {"README.md": figures(), "docs/rust-client.md": f"```rust\n{read('examples/store.rs')}```"}
+    copies = {"README.md": figures(), "docs/develop/rust-client.md": f"```rust\n{read('examples/store.rs')}```"}
     for page, wanted in copies.items():
         copy = find(r"(?s)^<!-- Copied by [^\n]*-->\n\n(.*?)\n\n<!-- End of the copy\. -->", page)
         if options.update:

@@ -31,7 +31,7 @@ def chaos_documented(test):
     """The manual's `kuberaft chaos --kube`, with one round of each of its faults."""
     cluster = test.cluster
     test.load.finish()
-    words = shell_command("chaos.md", "kuberaft chaos --kube --namespace")
+    words = shell_command("reference/chaos.md", "kuberaft chaos --kube --namespace")
     faults = words[words.index("--faults") + 1].split(",")
     words[words.index("--namespace") + 1] = cluster.namespace
     words[words.index("--rounds") + 1] = str(len(faults))

@@ -1,4 +1,4 @@
-"""What is done once a majority is lost, as docs/recovery.md and docs/backup.md say it; and backups."""
+"""What is done once a majority is lost, as docs/repair/recovery.md and docs/backup.md say it; and backups."""
 
 import json
 import time
@@ -176,7 +176,7 @@ def uninstalled(cluster):
 
 @row()
 def quorum_lost(test):
-    """Two of three volumes are lost for good at once; `kuberaft recover` in the pod that docs/recovery.md prints."""
+    """Two of three volumes are lost for good at once; `kuberaft recover` in the pod that docs/repair/recovery.md prints."""
     cluster = test.cluster
     with test.measured("before-loss"):
         # What is to be found again.
@@ -191,7 +191,7 @@ def quorum_lost(test):
     cluster.wait_for("the survivor to have no leader", lambda: "no leader" in cluster.reasons(survivor))
     began = time.monotonic()
     stop_all(cluster)
-    (pod,) = manifests(cluster, "recovery.md", "name: kv-recover")
+    (pod,) = manifests(cluster, "repair/recovery.md", "name: kv-recover")
     pod["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"] = f"data-{survivor}"
     code, told = cluster.run_pod(pod)
     expect(code == 1 and "nothing was changed" in told, f"without --yes it ended with {code}: {told}")

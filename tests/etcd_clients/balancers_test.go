@@ -57,7 +57,7 @@ func balancerConfig(t *testing.T, c cluster, heading string, pairs ...string) st
 	for i, n := range c {
 		pairs = append(pairs, fmt.Sprintf("10.0.0.%d:7001", i+1), n.address)
 	}
-	return documented(t, "load-balancers.md", heading, pairs...)
+	return documented(t, "operate/load-balancers.md", heading, pairs...)
 }
 
 // open sends a request on a new connection, with the Origin that a page of that server has.

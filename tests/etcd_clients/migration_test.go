@@ -33,7 +33,7 @@ func busyEtcd(t *testing.T) (*node, *workers, func()) {
 	}
 }
 
-// The steps of docs/migration.md, "With a mirror".
+// The steps of docs/move-from-etcd/migration.md, "With a mirror".
 func TestMigrationByMirror(t *testing.T) {
 	source, load, waitForChanges := busyEtcd(t)
 	c := startKuberaft(t, false)
@@ -61,7 +61,7 @@ func TestMigrationByMirror(t *testing.T) {
 	t.Logf("%d keys are equal", strings.Count(expected, "\n")/2)
 }
 
-// The steps of docs/migration.md, "With a snapshot".
+// The steps of docs/move-from-etcd/migration.md, "With a snapshot".
 func TestMigrationBySnapshot(t *testing.T) {
 	source, load, waitForChanges := busyEtcd(t)
 	waitForChanges()

@@ -109,7 +109,7 @@ type vault struct {
 }
 
 func startVault(t *testing.T, c cluster) vault {
-	storage := documented(t, "etcd-recipes.md", "Vault", "http://kv-kuberaft:2379", c[0].url+","+c[1].url+","+c[2].url)
+	storage := documented(t, "develop/etcd-recipes.md", "Vault", "http://kv-kuberaft:2379", c[0].url+","+c[1].url+","+c[2].url)
 	address := freeAddress()
 	file := writeFile(t, "vault.hcl", fmt.Sprintf(vaultConfig, storage, address, freeAddress()))
 	return vault{spawn(t, "vault", "server", "-config="+file), address}
@@ -152,7 +152,7 @@ func TestRecipeVault(t *testing.T) {
 func TestRecipeSeaweedFS(t *testing.T) {
 	need(t, "weed", "version")
 	c := startKuberaft(t, false)
-	config := documented(t, "etcd-recipes.md", "SeaweedFS", "kv-kuberaft:2379", strings.Join(c.addresses(), ","))
+	config := documented(t, "develop/etcd-recipes.md", "SeaweedFS", "kv-kuberaft:2379", strings.Join(c.addresses(), ","))
 	folder := filepath.Dir(writeFile(t, "filer.toml", config))
 	words := []string{"weed", "-logtostderr", "-config_dir=" + folder, "server", "-ip=127.0.0.1", "-dir=" + folder, "-filer",
 		"-filer.localSocket=" + folder + "/filer.sock", "-master.telemetry=false", "-master.volumeSizeLimitMB=16", "-volume.minFreeSpace=0"}

@@ -23,7 +23,7 @@ func startAlone(t *testing.T, certificates string, program ...string) *node {
 	return n
 }
 
-// moveToKuberaft follows docs/migration.md, "In place".
+// moveToKuberaft follows docs/move-from-etcd/migration.md, "In place".
 func (n *node) moveToKuberaft(t *testing.T, flags ...string) {
 	n.end(syscall.SIGTERM)
 	succeed(t, kuberaft, "import-etcd", n.data, "--name", n.name, "--data-dir", n.data+"-kuberaft")

@@ -14,7 +14,7 @@ from verdict import Promise, Violation
 STREAM = ROOT | {"Accept": "application/x-ndjson"}
 # The timeout of a read that a node may rightly hold back. A response that comes later goes unchecked.
 GLANCE_S = 0.1
-# How long a starting node waits for the others to say whether its cluster has moved on (docs/recovery.md).
+# How long a starting node waits for the others to say whether its cluster has moved on (docs/repair/recovery.md).
 INQUIRY_S = 2
 
 

@@ -1,4 +1,4 @@
-// Takes the pictures of docs/web-ui.md, on a cluster that has been under load for a minute.
+// Takes the pictures of docs/start/web-ui.md, on a cluster that has been under load for a minute.
 //
 // usage: KUBERAFT=target/release/kuberaft CHROMIUM=$(command -v chromium) PICTURES=docs/images node ui/tests/screenshots.mjs
 import { join } from 'node:path';

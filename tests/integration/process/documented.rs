@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::harness::{Cluster, program};
 
 /// Their `console` blocks are run, each page on an empty cluster of one node.
-const PAGES: [&str; 2] = ["api.md", "guarantees.md"];
+const PAGES: [&str; 2] = ["develop/api.md", "guarantees.md"];
 /// The node that the pages ask.
 const ADDRESS: &str = "127.0.0.1:7001";
 

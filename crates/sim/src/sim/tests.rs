@@ -161,7 +161,7 @@ fn without_a_majority_replicas_that_differ_report_it_and_continue() {
     assert_eq!(reporters, BTreeSet::from([0, 1]));
 }
 
-/// The table of `docs/capacity.md`: with 50 ms between members, a request takes one round trip at the leader and two at a
+/// The table of `docs/reference/capacity.md`: with 50 ms between members, a request takes one round trip at the leader and two at a
 /// follower, whatever the number of members.
 #[test]
 fn a_request_between_regions_takes_one_or_two_round_trips() {

@@ -65,8 +65,8 @@ fn the_openapi_document_and_the_page_have_every_error_code() {
     let described = document["components"]["schemas"]["Problem"]["properties"]["code"]["enum"].as_array();
     let described: BTreeSet<&str> = described.unwrap().iter().map(|code| code.as_str().unwrap()).collect();
     assert_eq!(described, used);
-    let page = include_str!("../../../../../../docs/api.md");
+    let page = include_str!("../../../../../../docs/develop/api.md");
     for code in used {
-        assert!(page.contains(&format!("`{code}`")), "docs/api.md lacks `{code}`");
+        assert!(page.contains(&format!("`{code}`")), "docs/develop/api.md lacks `{code}`");
     }
 }
