@@ -28,7 +28,7 @@ annotations:
     - name: Backup, restore, recovery
       url: https://github.com/kuberaft/kuberaft/blob/main/docs/backup.md
     - name: Runbooks
-      url: https://github.com/kuberaft/kuberaft/tree/main/docs/runbooks
+      url: https://github.com/kuberaft/kuberaft/blob/main/docs/alerts.md
     - name: support
       url: https://github.com/kuberaft/kuberaft/issues
   artifacthub.io/changes: |

@@ -355,7 +355,7 @@ metrics:
       archiveSeconds: 120  # at once
       # KuberaftFollowLagging: time since a secondary last had all of its source's writes
       followLagSeconds: 30  # at once
-    # Base URL of the runbooks
+    # Base URL of your own runbooks, such as no-leader.md. With the default, alerts link to sections of the manual
     runbookUrl: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks  # at once
   dashboards:
     # Create Grafana dashboards as ConfigMaps for Grafana's sidecar

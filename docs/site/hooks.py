@@ -47,7 +47,7 @@ FOLDERS = {
 }
 REDIRECTS |= {f"docs/{name}.md": f"docs/{folder}/{name}.md" for folder, names in FOLDERS.items() for name in names.split()}
 STUB = "# Moved\n"
-# Alerts and findings link to these stubs. Each has one link, to the section that is its runbook.
+# Released alerts and findings link to these stubs. Each has one link, to the section that is its runbook.
 RUNBOOKS = "docs/runbooks/*.md"
 # Sections that left a page which still exists: by page and old anchor, the new address relative to docs/.
 MOVED = {
@@ -279,9 +279,10 @@ def on_page_markdown(markdown, page, files, **_):
             return found[0]
         if not (ROOT / path).exists():
             log.warning(f"{here} links to {path}, which does not exist")
-        path, anchor = redirected.get(path, (path, ""))
+        elif path in redirected or path == posixpath.dirname(RUNBOOKS):
+            log.warning(f"{here} links to {path}, which only points elsewhere: link to the section itself")
         target = posixpath.relpath(path, posixpath.dirname(here) or ".") if path in files.src_uris else REPOSITORY + path
-        return f"]({target}{found[2] or anchor})"
+        return f"]({target}{found[2] or ''})"
 
     # What a block of commands needs is a comment on GitHub, and a caption here.
     markdown = re.sub(r"<!-- needs: (.+) -->\n(?= *```)", r"*Needs \1.*\n\n", markdown)

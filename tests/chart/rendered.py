@@ -157,6 +157,10 @@ def alerts_or(groups):
     # What the template fills in, with the default names.
     words = {"RUNBOOKS": base, "NAMESPACE": "default", "RELEASE": "kv", "FULLNAME": "kv-kuberaft",
              "BACKUP": "kv-kuberaft-backup"}
+    sections = dict(re.findall(r"(?m)^s\|(.+)\|(.+)\|$", read(os.path.join(CHART, "runbooks.sed"))))
+    if set(pages) <= set(sections.values()):
+        words = sections | words
+        base = "the sections in runbooks.sed"
     written = {}
     for name in os.listdir(os.path.join(CHART, "alerts")):
         text = functools.reduce(lambda text, word: text.replace(*word), words.items(),

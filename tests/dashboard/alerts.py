@@ -7,7 +7,7 @@ from dashboard import ROOT
 
 ALERTS = os.path.join(ROOT, "charts", "kuberaft", "alerts")
 MONITOR = os.path.join(ROOT, "charts", "kuberaft", "templates", "monitoring.yaml")
-RUNBOOKS = os.path.join(ROOT, "docs", "runbooks")
+RUNBOOKS = os.path.join(ROOT, "charts", "kuberaft", "runbooks.sed")
 TESTS = os.path.join(ROOT, "tests", "chart", "alerts_test.yaml")
 # How the ServiceMonitor labels what is scraped; tests/dashboard/cluster.py does the same.
 LABELLED_BY = ["jobLabel: app.kubernetes.io/name", "port: ops", "targetLabel: release", "kuberaft.releaseLabel"]
@@ -29,24 +29,21 @@ def names():
 
 
 def problems():
-    """In words: alerts without a page or a test, pages without an alert or a finding."""
-    alerts, tests, pages = names(), read(TESTS), set(os.listdir(RUNBOOKS))
+    """In words: alerts without a runbook or a test, runbooks without an alert."""
+    alerts, tests = names(), read(TESTS)
+    sections = dict(re.findall(r"RUNBOOKS/(.+)\|.+/docs/(.+)\|", read(RUNBOOKS)))
     for alert, page in alerts.items():
-        title = ", ".join(name for name in alerts if alerts[name] == page)
-        if page not in pages:
-            yield f"{alert}: no page docs/runbooks/{page}"
-        elif not read(os.path.join(RUNBOOKS, page)).startswith(f"# {title}\n"):
-            yield f"docs/runbooks/{page} is not called {title}"
-        if f"[{alert}](runbooks/{page})" not in read(os.path.join(ROOT, "docs", "alerts.md")):
+        if page not in sections:
+            yield f"{alert}: runbooks.sed has no section for {page}"
+        elif f"[{alert}]({sections[page]})" not in read(os.path.join(ROOT, "docs", "alerts.md")):
             yield f"{alert}: docs/alerts.md does not list it"
         cases = [case.split("eval_time")[0] for case in re.split(rf"alertname: {alert}\b", tests)[1:]]
         if not any("exp_alerts" in case for case in cases):
             yield f"{alert}: no test in which it fires"
         if all("exp_alerts" in case for case in cases):
             yield f"{alert}: no test in which it does not fire"
-    of_findings = re.findall(r"(?m)^\| \[`\w+`\]\(runbooks/([\w.-]+)", read(os.path.join(ROOT, "docs", "health.md")))
-    for page in sorted(pages - {*alerts.values(), *of_findings}):
-        yield f"docs/runbooks/{page}: no alert or finding has it"
+    for page in sorted(sections.keys() - alerts.values()):
+        yield f"runbooks.sed: no alert has {page}"
     for part in LABELLED_BY:
         if part not in read(MONITOR):
             yield f"the ServiceMonitor no longer has {part!r}: label the targets of tests/dashboard/cluster.py like it"

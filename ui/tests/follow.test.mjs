@@ -5,7 +5,7 @@ import { assertFits, close, inEveryLook, open, region, row, says, visit } from '
 import { Cluster, status } from './cluster.mjs';
 
 const reads = (page, name, value) => region(page, 'Follow').locator('dl div', { has: page.getByText(name, { exact: true }) }).getByText(value, { exact: true }).waitFor();
-const linksTo = (page, runbook) => region(page, 'What is wrong').locator(`a[href$="/${runbook}.md"]`).waitFor();
+const linksTo = (page, runbook) => region(page, 'What is wrong').locator(`a[href$="#${runbook}"]`).waitFor();
 
 /** Adds `globalThis.follow` to every status. As in a real cluster, only the leader's has the lag and the problem. */
 const prepare = (page) => page.addInitScript(() => {
@@ -44,7 +44,7 @@ describe('follow', () => {
 
     await report({ phase: 'stopped', problem: 'the source has compacted revision 1201' });
     await region(page, 'Follow').getByText('compacted revision 1201').waitFor();
-    await inEveryLook(page, 'follow-stopped');
+    await inEveryLook(page, 'copying-has-stopped');
     await close(page);
   });
 
@@ -67,7 +67,7 @@ describe('follow', () => {
     for (const node of source.nodes) source.kill(node);
     await visit(page, 'Overview');
     await says(page, 'Needs attention');
-    await linksTo(page, 'follow-stopped');
+    await linksTo(page, 'copying-has-stopped');
     await close(page);
   });
 });

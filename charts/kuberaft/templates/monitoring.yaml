@@ -63,6 +63,12 @@ spec:
   {{- $rules = printf "%s%s" $rules (.Files.Get "alerts/archive.yaml" | splitList "groups:\n" | last) }}
   {{- end }}
   {{- $rules = $rules | replace "NAMESPACE" .Release.Namespace | replace "RELEASE" (include "kuberaft.releaseLabel" .) }}
+  {{- /* The pages at the default address only point to sections of the manual, so link to those directly. */}}
+  {{- if eq .Values.metrics.prometheusRule.runbookUrl "https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks" }}
+  {{- range regexFindAll "RUNBOOKS/[^|]+[|][^|]+" (.Files.Get "runbooks.sed") -1 }}
+  {{- $rules = replace (splitList "|" . | first) (splitList "|" . | last) $rules }}
+  {{- end }}
+  {{- end }}
   {{- $rules = $rules | replace "FULLNAME" (include "kuberaft.fullname" .) | replace "RUNBOOKS" .Values.metrics.prometheusRule.runbookUrl }}
   {{- /* A window of 1m must hold one sample, and the others two, even if a scrape is late. */}}
   {{- $scrape := include "kuberaft.seconds" (default "15s" .Values.metrics.serviceMonitor.interval) | int }}

@@ -12,7 +12,7 @@ added:
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: kuberaft-VERSION
     spec:
-      groups: <alerts/kuberaft.yaml, alerts/archive.yaml with runbooks at https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks>
+      groups: <alerts/kuberaft.yaml, alerts/archive.yaml with runbooks at the sections in runbooks.sed>
   ServiceMonitor *:
     apiVersion: monitoring.coreos.com/v1
     kind: ServiceMonitor

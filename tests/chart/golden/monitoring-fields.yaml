@@ -19,7 +19,7 @@ added:
           annotations:
             description: Either all members are down, or Prometheus reaches none of them. It stays silent while the StatefulSet
               is scaled to 0.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/all-members-down.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#there-is-no-leader
             summary: No member of default/kv-kuberaft answers Prometheus
           expr: "absent(up{namespace=\"default\", service=\"kv-kuberaft-peers\"} == 1)\n  unless on () kube_statefulset_replicas{namespace=\"\
             default\", statefulset=\"kv-kuberaft\"} == 0\n"
@@ -31,7 +31,7 @@ added:
         - alert: KuberaftNotScraped
           annotations:
             description: The other alerts see nothing of the members that are not scraped.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/not-scraped.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#members-are-not-scraped
             summary: Prometheus reaches fewer members of default/kv-kuberaft than are ready
           expr: "max(kube_statefulset_status_replicas_ready{namespace=\"default\", statefulset=\"kv-kuberaft\"})\n  > (count(group\
             \ by (pod) (up{namespace=\"default\", service=\"kv-kuberaft-peers\"} == 1)) or vector(0))\n"
@@ -43,7 +43,7 @@ added:
         - alert: KuberaftNoLeader
           annotations:
             description: Writes and consistent reads are refused until a majority of the voters can reach each other.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/no-leader.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#there-is-no-leader
             summary: No member of {{ $labels.namespace }}/{{ $labels.release }} knows a leader
           expr: max by (namespace, release) (kuberaft_raft_has_leader{namespace="default", service="kv-kuberaft-peers"}) ==
             0
@@ -55,7 +55,7 @@ added:
         - alert: KuberaftFailureToleranceZero
           annotations:
             description: As many voters are away as may be. The next loss leaves no majority.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/failure-tolerance-zero.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-member-is-down
             summary: One more lost member stops {{ $labels.namespace }}/{{ $labels.release }}
           expr: "max by (namespace, release) (kuberaft_raft_failure_tolerance{namespace=\"default\", service=\"kv-kuberaft-peers\"\
             }\n    and on (namespace, release, instance) kuberaft_raft_is_leader{namespace=\"default\", service=\"kv-kuberaft-peers\"\
@@ -70,7 +70,7 @@ added:
           annotations:
             description: Each change costs a moment without writes. Disks or the network are too slow for the election timeout,
               or members restart.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/leader-changes-often.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#the-leader-changes-often
             summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} changed {{ $value | printf "%.0f" }} times
               in 15 minutes
           expr: "(sum by (namespace, release) (\n  max by (namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
@@ -86,7 +86,7 @@ added:
         - alert: KuberaftMemberDown
           annotations:
             description: Counted against the cluster's own configuration, so a pod that is gone counts, too.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/member-down.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-member-is-down
             summary: '{{ $value }} member(s) of {{ $labels.namespace }}/{{ $labels.release }} do not follow a leader'
           expr: "max by (namespace, release) (kuberaft_raft_voters{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n\
             \  + max by (namespace, release) (kuberaft_raft_learners{namespace=\"default\", service=\"kv-kuberaft-peers\"\
@@ -101,7 +101,7 @@ added:
           annotations:
             description: Every write waits for a majority's flush. A disk this slow delays writes, and elections when it gets
               worse.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/slow-flush.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#flushes-are-slow
             summary: Flushes of {{ $labels.namespace }}/{{ $labels.pod }} take {{ $value | humanizeDuration }} (p99)
           expr: "histogram_quantile(0.99, sum by (namespace, release, pod, le) (\n  rate(kuberaft_storage_flush_duration_seconds_bucket{namespace=\"\
             default\", service=\"kv-kuberaft-peers\"}[5m]))) > 0.1 # flushSeconds\n"
@@ -113,7 +113,7 @@ added:
         - alert: KuberaftSlowPeer
           annotations:
             description: A heartbeat takes a third of the election timeout or more to be answered.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/slow-peer.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#a-link-is-slow-or-down
             summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} waits {{ $value | humanizeDuration }} for
               {{ $labels.peer }}
           expr: max by (namespace, release, peer) (kuberaft_raft_peer_rtt_seconds{namespace="default", service="kv-kuberaft-peers"})
@@ -127,7 +127,7 @@ added:
           annotations:
             description: The other members of {{ $labels.namespace }}/{{ $labels.release }} take over its work if they can,
               but it needs a repair before another one fails.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/member-sick.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#a-member-is-sick
             summary: '{{ $labels.summary }}'
           expr: "max by (namespace, release, subject, code, summary) (max_over_time(kuberaft_health_finding{namespace=\"default\"\
             , service=\"kv-kuberaft-peers\",\n  code=~\"(log|reads|checkpoint)_stalled|slow_(cpu|disk|network)\"}[1m]))\n"
@@ -140,7 +140,7 @@ added:
           annotations:
             description: '{{ $value }} committed entries wait and none was applied for two minutes. Reads there are old or
               refused.'
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/apply-stalled.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-member-has-stopped-applying
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} no longer applies what is committed'
           expr: "max by (namespace, release, pod) (kuberaft_raft_commit_index{namespace=\"default\", service=\"kv-kuberaft-peers\"\
             }\n    - kuberaft_raft_applied_index{namespace=\"default\", service=\"kv-kuberaft-peers\"}) > 1000\n  and max\
@@ -154,7 +154,7 @@ added:
         - alert: KuberaftApplyStalled
           annotations:
             description: It has not caught up since its start, and has applied nothing for two minutes.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/apply-stalled.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-member-has-stopped-applying
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} no longer applies what is committed'
           expr: "max by (namespace, release, pod) (increase(kuberaft_raft_apply_duration_seconds_count{namespace=\"default\"\
             , service=\"kv-kuberaft-peers\"}[2m]) == 0\n  and ignoring (queue) kuberaft_queue_length{namespace=\"default\"\
@@ -169,7 +169,7 @@ added:
         - alert: KuberaftLearnerStuck
           annotations:
             description: It is not caught up or not steady, so it does not count for majorities.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/learner-stuck.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-learner-is-not-promoted
             summary: A learner of {{ $labels.namespace }}/{{ $labels.release }} has not become a voter for 15 minutes
           expr: "max by (namespace, release) (kuberaft_raft_learners{namespace=\"default\", service=\"kv-kuberaft-peers\"\
             }\n  and on (namespace, release, instance) kuberaft_raft_is_leader{namespace=\"default\", service=\"kv-kuberaft-peers\"\
@@ -183,7 +183,7 @@ added:
           annotations:
             description: Clients get 429, 503 or 504. The reason says whether load, a missing majority or leader changes are
               behind it.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/proposals-failing.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#requests-fail
             summary: '{{ $value | humanize }} writes/s of {{ $labels.namespace }}/{{ $labels.release }} fail: {{ $labels.reason
               }}'
           expr: "sum by (namespace, release, reason) (max without (instance) (\n  rate(kuberaft_raft_proposals_failed_total{namespace=\"\
@@ -196,7 +196,7 @@ added:
         - alert: KuberaftRequestsFailing
           annotations:
             description: Reads or writes time out, or the cluster cannot serve them.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/requests-failing.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#requests-fail
             summary: '{{ $value | humanizePercentage }} of the {{ $labels.api }} requests to {{ $labels.namespace }}/{{ $labels.release
               }} fail'
           expr: "(label_replace(\n  sum by (namespace, release) (max without (instance) (rate(grpc_server_handled_total{namespace=\"\
@@ -217,7 +217,7 @@ added:
           annotations:
             description: Below its reserve a member takes no new data; with a majority of members there, only deletes and
               compactions are accepted.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/disk-filling.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#a-disk-is-filling-up
             summary: Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is full in less than six hours
           expr: "max without (instance) (predict_linear(kubelet_volume_stats_available_bytes{namespace=\"default\", persistentvolumeclaim=~\"\
             data-kv-kuberaft-[0-9]+\"}[1h], 6 * 3600) < 0\n  and on (namespace, persistentvolumeclaim) kubelet_volume_stats_available_bytes{namespace=\"\
@@ -232,7 +232,7 @@ added:
           annotations:
             description: Below its reserve a member takes no new data; with a majority of members there, only deletes and
               compactions are accepted.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/disk-low.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#a-disk-is-filling-up
             summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanize1024 }}B left
           expr: "min by (namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"\
             kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"},\
@@ -246,7 +246,7 @@ added:
         - alert: KuberaftMemoryHigh
           annotations:
             description: At the limit the kernel kills the member. All members hold the same data, so they may reach it together.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/memory-high.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#memory-is-running-out
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} uses {{ $value | humanizePercentage }} of its memory limit'
           expr: "max by (namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
             })\n  / 1073741824 # memoryLimitBytes\n  > 0.85 # memoryRatio\n"
@@ -258,7 +258,7 @@ added:
         - alert: KuberaftNearQuota
           annotations:
             description: At 100% puts are refused with no_space until a tenth of the quota is free again.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/near-quota.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#it-is-full
             summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their
               quota
           expr: "max by (namespace, release) (kuberaft_kv_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}\n  /\
@@ -271,7 +271,7 @@ added:
         - alert: KuberaftNearMemoryQuota
           annotations:
             description: At 100% puts are refused with no_space until a tenth of the quota is free again.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/near-quota.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#it-is-full
             summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their
               memory quota
           expr: "max by (namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
@@ -285,7 +285,7 @@ added:
           annotations:
             description: Reads at revisions within the retention fail with compacted, and slow watchers must list their keys
               again.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/history-cut-short.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#history-was-cut-short
             summary: The history of {{ $labels.namespace }}/{{ $labels.release }} was cut short by its {{ $labels.cause }}
           expr: max by (namespace, release, cause) (increase(kuberaft_kv_history_cuts_total{namespace="default", service="kv-kuberaft-peers"}[15m]))
             > 0
@@ -296,7 +296,7 @@ added:
         - alert: KuberaftAccessNotApplied
           annotations:
             description: The previous users and roles stay in force, so a revocation may not have taken effect.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/access-not-applied.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#declared-access-is-not-applied
             summary: The declared access of {{ $labels.namespace }}/{{ $labels.release }} is not applied
           expr: max by (namespace, release) (kuberaft_auth_declaration_failing{namespace="default", service="kv-kuberaft-peers"})
             > 0
@@ -309,7 +309,7 @@ added:
           annotations:
             description: After the same log entry two members hold different data. A member that differs from a majority stops
               itself; without one, all continue.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/state-differs.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair.md#members-have-different-data
             summary: The state of {{ $labels.namespace }}/{{ $labels.pod }} differs from that of {{ $value }} member(s)
           expr: max by (namespace, release, pod) (kuberaft_raft_differing_members{namespace="default", service="kv-kuberaft-peers"})
             > 0
@@ -321,7 +321,7 @@ added:
         - alert: KuberaftLogDamaged
           annotations:
             description: The member has not repaired that yet, and serves from its memory.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/log-damaged.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair.md#the-log-or-the-stored-keys-are-damaged
             summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} changed {{ $value }} file(s) of its log
           expr: max by (namespace, release, pod) (kuberaft_storage_damaged_segments{namespace="default", service="kv-kuberaft-peers"})
             > 0
@@ -334,7 +334,7 @@ added:
           annotations:
             description: The member has not repaired it yet. Reads of that value and backups fail unless another member supplies
               it.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/value-damaged.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair.md#a-value-is-damaged
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot read a value from its disk'
           expr: "(\n  max by (namespace, release, pod) (kuberaft_storage_damaged_values{namespace=\"default\", service=\"\
             kv-kuberaft-peers\"})\n  or max by (namespace, release, pod) (kuberaft_storage_value_read_failures_total{namespace=\"\
@@ -348,7 +348,7 @@ added:
           annotations:
             description: A volume of another cluster is mounted somewhere. Nothing is shared between the two, but one of them
               lacks members.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/cluster-id-mismatch.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#a-volume-belongs-to-another-cluster
             summary: Members of {{ $labels.namespace }}/{{ $labels.release }} belong to {{ $value }} clusters
           expr: count by (namespace, release) (count by (namespace, release, cluster_id) (kuberaft_cluster_info{namespace="default",
             service="kv-kuberaft-peers"})) > 1
@@ -361,7 +361,7 @@ added:
           annotations:
             description: It ends with exit code 5 each time it starts. Its log and an Event say what its volume is of. The
               others continue without it.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/cluster-id-mismatch.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#a-volume-belongs-to-another-cluster
             summary: '{{ $labels.namespace }}/{{ $labels.pod }} is refused: its volume is not of this cluster and pod'
           expr: "max by (namespace, pod) (kube_pod_container_status_last_terminated_exitcode{namespace=\"default\", pod=~\"\
             kv-kuberaft-[0-9]+\", container=\"kuberaft\"}) == 5\n  unless on (namespace, pod) kube_pod_status_ready{namespace=\"\
@@ -374,7 +374,7 @@ added:
         - alert: KuberaftMajorityOnOneNode
           annotations:
             description: The loss of that node stops writes until it is back, whatever the number of members.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/majority-on-one-node.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-majority-runs-in-one-place
             summary: A majority of {{ $labels.namespace }}/{{ $labels.release }} runs on one Kubernetes node
           expr: max by (namespace, release) (kuberaft_kube_majority_on_one_node{namespace="default", service="kv-kuberaft-peers"})
             == 1
@@ -386,7 +386,7 @@ added:
         - alert: KuberaftCertificateExpiry
           annotations:
             description: Once it has ended, no new connection to or from that member is accepted.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/certificate-expiry.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#a-certificate-expires
             summary: The {{ $labels.use }} certificate of {{ $labels.namespace }}/{{ $labels.pod }} ends in {{ $value | humanizeDuration
               }}
           expr: "min by (namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
@@ -401,7 +401,7 @@ added:
         - alert: KuberaftFollowStopped
           annotations:
             description: Its data is getting stale, and its linearizable reads and forwarded writes may fail.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/follow-stopped.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-standby.md#copying-has-stopped
             summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} cannot follow its source
           expr: max by (namespace, release) (kuberaft_follow_has_problem{namespace="default", service="kv-kuberaft-peers"})
             > 0
@@ -413,7 +413,7 @@ added:
         - alert: KuberaftFollowLagging
           annotations:
             description: A forced promotion would lose the writes of that time.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/follow-lagging.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-standby.md#the-secondary-lags
             summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} is {{ $value | humanizeDuration }} behind its
               source
           expr: "max by (namespace, release) (kuberaft_follow_lag_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
@@ -427,7 +427,7 @@ added:
         - alert: KuberaftPromotionStuck
           annotations:
             description: If its source is already fenced, neither cluster takes writes.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/promotion-stuck.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-standby.md#a-promotion-is-stuck
             summary: The promotion of {{ $labels.namespace }}/{{ $labels.release }} does not finish
           expr: max by (namespace, release) (kuberaft_follow_phase{namespace="default", service="kv-kuberaft-peers", phase=~"promoting|aborting"})
             > 0
@@ -439,7 +439,7 @@ added:
         - alert: KuberaftFenced
           annotations:
             description: It refuses all writes. If a standby has taken over, its reads are stale.
-            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/runbooks/fenced.md
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-standby.md#a-cluster-is-fenced
             summary: The cluster {{ $labels.namespace }}/{{ $labels.release }} is fenced
           expr: max by (namespace, release) (kuberaft_follow_phase{namespace="default", service="kv-kuberaft-peers", phase="fenced"})
             > 0

@@ -1,0 +1,34 @@
+# The section of the manual for each runbook in alerts/. The chart applies these unless runbookUrl is changed, and
+# `sed -f` does so outside Kubernetes.
+s|RUNBOOKS/access-not-applied.md|https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#declared-access-is-not-applied|
+s|RUNBOOKS/all-members-down.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#there-is-no-leader|
+s|RUNBOOKS/apply-stalled.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-member-has-stopped-applying|
+s|RUNBOOKS/archive.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#the-archive|
+s|RUNBOOKS/backup-stale.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#a-backup-is-overdue|
+s|RUNBOOKS/certificate-expiry.md|https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#a-certificate-expires|
+s|RUNBOOKS/cluster-id-mismatch.md|https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#a-volume-belongs-to-another-cluster|
+s|RUNBOOKS/disk-filling.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#a-disk-is-filling-up|
+s|RUNBOOKS/disk-low.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#a-disk-is-filling-up|
+s|RUNBOOKS/even-voters.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#the-number-of-voters-is-even|
+s|RUNBOOKS/failure-tolerance-zero.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-member-is-down|
+s|RUNBOOKS/fenced.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-standby.md#a-cluster-is-fenced|
+s|RUNBOOKS/follow-lagging.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-standby.md#the-secondary-lags|
+s|RUNBOOKS/follow-stopped.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-standby.md#copying-has-stopped|
+s|RUNBOOKS/history-cut-short.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#history-was-cut-short|
+s|RUNBOOKS/leader-changes-often.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#the-leader-changes-often|
+s|RUNBOOKS/learner-stuck.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-learner-is-not-promoted|
+s|RUNBOOKS/log-damaged.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair.md#the-log-or-the-stored-keys-are-damaged|
+s|RUNBOOKS/majority-on-one-node.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-majority-runs-in-one-place|
+s|RUNBOOKS/member-down.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#a-member-is-down|
+s|RUNBOOKS/member-sick.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#a-member-is-sick|
+s|RUNBOOKS/memory-high.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#memory-is-running-out|
+s|RUNBOOKS/near-quota.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#it-is-full|
+s|RUNBOOKS/no-leader.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/down.md#there-is-no-leader|
+s|RUNBOOKS/not-scraped.md|https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#members-are-not-scraped|
+s|RUNBOOKS/promotion-stuck.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-standby.md#a-promotion-is-stuck|
+s|RUNBOOKS/proposals-failing.md|https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#requests-fail|
+s|RUNBOOKS/requests-failing.md|https://github.com/kuberaft/kuberaft/blob/main/docs/troubleshooting.md#requests-fail|
+s|RUNBOOKS/slow-flush.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#flushes-are-slow|
+s|RUNBOOKS/slow-peer.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#a-link-is-slow-or-down|
+s|RUNBOOKS/state-differs.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair.md#members-have-different-data|
+s|RUNBOOKS/value-damaged.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair.md#a-value-is-damaged|
