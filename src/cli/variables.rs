@@ -21,6 +21,12 @@ pub(super) struct UnknownVariable {
 impl UnknownVariable {
     /// Never shows the value, which may be a password.
     pub(super) fn warning(&self) -> String {
+        // Bitnami's image enables authentication by this variable, so its users believe that they are protected.
+        if self.name == "ETCD_ROOT_PASSWORD" {
+            return "ETCD_ROOT_PASSWORD has no effect outside Bitnami's image: the cluster is open to every client \
+                    unless authentication has been enabled; see docs/access.md"
+                .to_owned();
+        }
         let hint = self.nearest.as_ref().map_or_else(String::new, |name| format!("; did you mean {name}?"));
         format!("the environment variable {} is unknown and has no effect{hint}", self.name)
     }

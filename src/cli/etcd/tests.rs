@@ -307,6 +307,7 @@ fn a_value_that_asks_for_nothing_more_is_accepted() {
 fn a_setting_that_does_not_count_gets_a_warning() {
     for (line, warning) in [
         ("ETCD_DATADIR=d etcd", "ETCD_DATADIR is unknown and has no effect; did you mean ETCD_DATA_DIR?"),
+        ("ETCD_ROOT_PASSWORD=hush etcd", "the cluster is open to every client"),
         ("ETCD_NAME=a etcd --name=b", "ETCD_NAME has no effect: --name overrides it"),
         ("etcd --listen-peer-urls=http://0.0.0.0:1", "members do not authenticate each other"),
         ("etcd --cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA", "not offered"),
