@@ -19,7 +19,7 @@ pub enum TlsError {
         error: io::Error,
     },
     /// Not PEM, or without what is looked for.
-    #[error("{} contains no {what} in PEM format: {error}", path.display())]
+    #[error("{} contains no {what} in PEM format: {}", path.display(), pem_problem(error))]
     Pem {
         /// Which.
         path: PathBuf,
@@ -37,7 +37,7 @@ pub enum TlsError {
         why: String,
     },
     /// A key of a kind that is not supported, or of another certificate.
-    #[error("the key in {} cannot be used with the certificate in {}: {error}", key.display(), cert.display())]
+    #[error("the key in {} cannot be used with the certificate in {}: {error}{}", key.display(), cert.display(), key_hint(error))]
     Key {
         /// The certificate.
         cert: PathBuf,
@@ -106,4 +106,21 @@ pub enum TlsError {
     /// See [`rustls::Error`].
     #[error("cannot set up TLS: {0}")]
     Rustls(#[from] rustls::Error),
+}
+
+fn pem_problem(error: &rustls::pki_types::pem::Error) -> String {
+    if matches!(error, rustls::pki_types::pem::Error::NoItemsFound) {
+        "it has no `-----BEGIN` line for one; convert a DER, PKCS#12 or OpenSSH file to PEM first".to_owned()
+    } else {
+        error.to_string()
+    }
+}
+
+/// rustls reports a key that it cannot load as `General`, and one of another certificate as `InconsistentKeys`.
+fn key_hint(error: &rustls::Error) -> &'static str {
+    if matches!(error, rustls::Error::General(_)) {
+        "; use RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, or Ed25519"
+    } else {
+        ""
+    }
 }

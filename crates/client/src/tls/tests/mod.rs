@@ -239,6 +239,9 @@ fn each_wrong_file_is_told_what_is_wrong() {
     let odd = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     check(&with_cert(file("odd", odd)), "cannot be parsed");
     check(&with_key(good.identity.cert.clone()), "contains no private key in PEM format");
+    check(&with_key(file("der", b"\x30\x82\x01\x02")), "convert a DER, PKCS#12 or OpenSSH file");
+    let unsupported = b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
+    check(&with_key(file("unsupported", unsupported)), "ECDSA with P-256 or P-384");
     check(&with_key(authority.sign("second", &["a"], 2100).key), "cannot be used with the certificate in");
     check(&PeerSettings { ca: file("no-ca", b"x"), ..good.clone() }, "contains no certificate in PEM format");
     check(&PeerSettings { ca: file("odd-ca", odd), ..good.clone() }, "cannot be parsed");
