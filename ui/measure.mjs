@@ -1,7 +1,7 @@
 // Measures what the page costs a browser while 200 keys a second change, and writes docs/measured/web-ui.md.
 //
 // usage: KUBERAFT=target/release/kuberaft CHROMIUM=$(command -v chromium) node ui/measure.mjs [MINUTES]
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -38,9 +38,10 @@ try {
   console.error(`measuring for ${MINUTES} minutes`);
   const rows = await Promise.all(['overview', 'cluster', 'keys'].map((view) => measure(dev.url, view)));
   if (load.exitCode !== null) throw new Error('the load has ended early');
+  const [version] = execFileSync(process.env.KUBERAFT, ['--version'], { encoding: 'utf8' }).split('\n');
   const text = `# Browser cost of the web UI
 
-\`ui/measure.mjs\` writes this page. 200 keys a second change for ${MINUTES} min on three nodes. CPU time is that of all processes of a headless Chromium, which draws
+\`ui/measure.mjs\` measured ${version}. 200 keys a second change for ${MINUTES} min on three nodes. CPU time is that of all processes of a headless Chromium, which draws
 without a graphics card. Machine: ${cpus().length} cores, ${cpus()[0].model}.
 
 | view | CPU, % of a core | heap at the start, MiB | in the middle | at the end | DOM nodes at the start | at the end |
