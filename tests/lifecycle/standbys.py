@@ -1,4 +1,7 @@
-"""Actions with a standby, as docs/protect-data/standby.md describes them. The cluster under test is the one that the client uses."""
+"""Actions with a standby, as docs/protect-data/standby.md describes them.
+
+The cluster under test is the one that the client uses.
+"""
 
 import time
 from random import Random
