@@ -301,6 +301,28 @@ fn a_cut_is_of_what_is_applied_when_its_turn_comes() {
 }
 
 #[test]
+fn only_a_costly_entry_whose_client_waits_here_is_timed() {
+    use crate::kv::access::{AccessChange, Principal};
+    use crate::kv::{Submission, Work};
+
+    let root = tempfile::tempdir().unwrap();
+    new_member(root.path());
+    let mut replica = start(root.path());
+    let role = |name: &str| {
+        let work = Work::Access(AccessChange::AddRole(name.into()));
+        Payload::Command(Submission { principal: Some(Principal::Member), shown: Vec::new(), work }.encode())
+    };
+    let entries = vec![
+        Committed { entry: entry(5, 3, put(5, "brief")), proposal: Some(ProposalId(5)) },
+        Committed { entry: entry(6, 3, role("own")), proposal: Some(ProposalId(6)) },
+        Committed { entry: entry(7, 3, role("other")), proposal: None },
+    ];
+    let mut out = BatchOutput { stopwatch: Some(Default::default), ..BatchOutput::default() };
+    replica.apply.apply_batch(vec![ApplyInput::Entries(entries)], &mut out).unwrap();
+    assert_eq!(out.costs, [(ProposalId(6), std::time::Duration::ZERO)]);
+}
+
+#[test]
 fn what_is_to_be_read_is_read_before_it_is_dropped() {
     let root = tempfile::tempdir().unwrap();
     new_member(root.path());
