@@ -1,10 +1,9 @@
 //! A wrong rule that a test can give a service, to show that the proof on virtual time finds it.
 
-use std::io::{self};
 use std::sync::atomic::Ordering;
 
 use super::QueueOps;
-use super::claim::Written;
+use super::claim::{self, Written};
 use crate::kv::CompareTarget;
 
 /// Makes a call that has ended delete its key, even if a later call relies on it.
