@@ -9,7 +9,7 @@ updates:
       actions:
         patterns: ["*"]
   - package-ecosystem: cargo
-    directories: [/, /fuzz, /tests/etcd_clients/rust]
+    directories: [/, /fuzz, /tests/etcd/clients/rust]
     schedule:
       interval: weekly
     # Types of some dependencies are in the released API, so a new major version needs a decision.
@@ -20,7 +20,7 @@ updates:
       crates:
         patterns: ["*"]
   - package-ecosystem: npm
-    directories: [/ui, /tests/dashboard]
+    directories: [/ui, /tests/kubernetes/dashboard]
     schedule:
       interval: monthly
     groups:

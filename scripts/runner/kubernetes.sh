@@ -54,7 +54,7 @@ build_dockerfile() {
 # pack_program ARCHIVE TAG: the same program also gets a second tag, to upgrade to.
 pack_program() {
     export KUBERAFT_E2E_NEXT_IMAGE=$2-next
-    tests/e2e/image "$KUBERAFT" "$1" "$2" "$2-next"
+    tests/kubernetes/e2e/image "$KUBERAFT" "$1" "$2" "$2-next"
 }
 
 need_cluster() {

@@ -132,7 +132,7 @@ need_s3() { S3_SERVER=$(scripts/s3-server) && export S3_SERVER; }
 
 # The chart's tests look up the types of the Kubernetes API in Python packages, installed where only they see them.
 need_chart-python() {
-    local folder=$cache/chart-python wanted=tests/chart/requirements.txt
+    local folder=$cache/chart-python wanted=tests/kubernetes/chart/requirements.txt
     ! cmp --silent "$wanted" "$folder/installed.txt" || return 0
     python3 -m venv --clear "$folder" && "$folder/bin/pip" install --quiet --no-compile --requirement "$wanted" &&
         cp "$wanted" "$folder/installed.txt"

@@ -8,7 +8,7 @@ import textwrap
 from collections.abc import Iterator
 
 ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
-# This section of the README needs a cluster, so the row `readme` of tests/e2e runs it.
+# This section of the README needs a cluster, so the row `readme` of tests/kubernetes/e2e runs it.
 ON_KUBERNETES = "Install on Kubernetes"
 # And the row `readme_walk` runs this one.
 WALK = "Try it on Kubernetes"

@@ -1,4 +1,4 @@
-"""What tests and benchmarks share. A test appends tests/ to `sys.path`; benchmarks have the link bench/harness."""
+"""What tests and benchmarks share. pytest finds it through pyproject.toml, and a script through a link in its folder."""
 
 from pathlib import Path
 

@@ -32,7 +32,7 @@ def output(*command: str | Path) -> str:
 def tool(name: str) -> str:
     """Returns the path of a tool, which scripts/tool may first install. $ETCD overrides that of etcd."""
     if name in ("etcdctl", "etcdutl"):
-        return shutil.which(name) or go(ROOT / "tests/etcd_clients", "tool", "-n", name)
+        return shutil.which(name) or go(ROOT / "tests/etcd/clients", "tool", "-n", name)
     command = [f"{ROOT}/scripts/etcd"] if name == "etcd" else [f"{ROOT}/scripts/tool", name]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode != 0:
@@ -41,7 +41,7 @@ def tool(name: str) -> str:
 
 
 def go(folder: Path, *arguments: str | Path) -> str:
-    # The flags of scripts/etcd and tests/etcd_clients/run, so that all share compiled packages.
+    # The flags of scripts/etcd and tests/etcd/clients/run, so that all share compiled packages.
     return output("env", "CGO_ENABLED=0", f"GOFLAGS={os.environ.get('GOFLAGS', '')} -trimpath", "go", "-C", folder, *arguments)
 
 

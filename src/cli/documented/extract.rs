@@ -7,13 +7,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Where the manual, the help texts and the manifests are, or were in a release.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "README.md",
     "docs",
     "charts",
     "k8s",
     "systemd",
     "tests/chart/golden",
+    "tests/kubernetes/chart/golden",
     "src/cli",
     "src/config",
     "crates/server/src/config",

@@ -92,7 +92,7 @@ fn every_documented_command_line_parses() {
         tables.push((release, fs::read_to_string(file).unwrap()));
     }
     // A moved file or a new layout must not switch the test off.
-    for source in ["README.md", "docs/", "k8s/", "systemd/", "tests/chart/golden/", "src/cli/"] {
+    for source in ["README.md", "docs/", "k8s/", "systemd/", "tests/kubernetes/chart/golden/", "src/cli/"] {
         assert!(tables[0].1.lines().any(|row| row.starts_with(source)), "no command line in {source}");
     }
     let mut distinct = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Changes of members by etcd's calls. `tests/etcd_clients/run Members` compares them with a real etcd.
+//! Changes of members by etcd's calls. `tests/etcd/clients/run Members` compares them with a real etcd.
 
 use kuberaft::etcd::etcdserverpb::cluster_client::ClusterClient;
 use kuberaft::etcd::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest};

@@ -1,0 +1,122 @@
+#!/usr/bin/env python3
+"""Tests that the claims for backups and the archive outlive upgrades, rollbacks and growth, with Helm 3 and 4.
+
+usage: tests/kubernetes/chart/grown.py
+
+Uses an API server without controllers, like scaled.py. The test binds and resizes the claims in their place.
+"""
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+from scaled import ROOT, Failed, Release, api_server, output, script, tool
+
+COMPONENTS = ("backup", "archive")
+# The charts 0.1.1 and 0.1.2. The latter creates the claims with a hook.
+RELEASED = ("63e98ed1", "f7ae5c32")
+CLASS = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "elastic"},
+         "provisioner": "example.org/none", "allowVolumeExpansion": True}
+
+
+def for_both(setting: str) -> str:
+    return ",".join(f"{component}.{setting}" for component in COMPONENTS)
+
+
+ENABLED = ",".join(map(for_both, ["enabled=true", "persistence.storageClassName=elastic", "persistence.size=10Gi"]))
+
+
+class Claims:
+    def __init__(self, release: Release) -> None:
+        self.release = release
+        self.names = [f"pvc/{release.name}-kuberaft-{component}" for component in COMPONENTS]
+        self.uids = [claim["metadata"]["uid"] for claim in self.read()]
+        self.bind("10Gi")
+
+    def read(self) -> list[dict[str, Any]]:
+        return json.loads(output(self.release.kubectl, "get", *self.names, "--output=json"))["items"]
+
+    def patch(self, change: dict[str, Any], *flags: str) -> None:
+        output(self.release.kubectl, "patch", *self.names, "--patch", json.dumps(change), *flags)
+
+    def bind(self, size: str) -> None:
+        self.patch({"status": {"phase": "Bound", "capacity": {"storage": size}}}, "--subresource=status")
+
+    def expect(self, command: list[str], tag: str, size: str) -> None:
+        """Runs a command that must succeed, and leave the same claims with this size."""
+        self.release.expect(command, 3, tag)
+        found = [(claim["metadata"]["uid"], claim["spec"]["resources"]["requests"]["storage"]) for claim in self.read()]
+        if found != [(uid, size) for uid in self.uids]:
+            raise Failed(f"{' '.join(command)} leaves {found}; expected {self.uids} with {size}")
+        self.bind(size)
+
+
+def check_grown_by_value(release: Release) -> None:
+    claims = Claims(release)
+    claims.expect(release.set(f"image.tag=bad,{for_both('persistence.size=20Gi')}"), "bad", "20Gi")
+    claims.expect(release.set("image.tag=worse"), "worse", "20Gi")
+    claims.expect(release.rollback(2), "bad", "20Gi")
+    claims.expect(release.set(for_both("persistence.size=30Gi")), "bad", "30Gi")
+    # The manual's way to a revision that has recorded a smaller size.
+    Path("old.yaml").write_text(output(release.program, "get", "values", release.name, "--revision=2", "--output=yaml"))
+    claims.expect(release.upgrade("--reset-values", "--values=old.yaml"), "bad", "30Gi")
+
+
+def check_grown_by_kubectl(release: Release) -> None:
+    output(*release.set(ENABLED))
+    claims = Claims(release)
+    claims.expect(release.set("image.tag=bad"), "bad", "10Gi")
+    claims.patch({"spec": {"resources": {"requests": {"storage": "20Gi"}}}})
+    claims.bind("20Gi")
+    claims.expect(release.set("image.tag=worse"), "worse", "20Gi")
+    claims.expect(release.rollback(1), "good", "20Gi")
+
+    claims.expect(release.set(f"{ENABLED},{for_both('persistence.annotations.team=shop')}"), "good", "20Gi")
+    if not all("team" in claim["metadata"]["annotations"] for claim in claims.read()):
+        raise Failed("a new annotation does not reach the claims")
+    output(release.program, "uninstall", release.name)
+    again = Release(release.program, release.kubectl, release.name, f"--set={ENABLED}")
+    claims.expect(again.set("image.tag=again"), "again", "20Gi")
+
+
+def check_rollbacks(release: Release) -> None:
+    claims = Claims(release)
+    claims.expect(release.set("image.tag=bad,commonLabels.build=b"), "bad", "10Gi")
+    claims.expect(release.rollback(1), "good", "10Gi")
+    claims.expect(release.rollback(2), "bad", "10Gi")
+
+
+def check_released(release: Release) -> None:
+    claims = Claims(release)
+    claims.expect(release.set("image.tag=new"), "new", "10Gi")
+    if not all("argocd.argoproj.io/sync-options" in claim["metadata"]["annotations"] for claim in claims.read()):
+        raise Failed("the upgrade does not reach the claims")
+    claims.expect(release.rollback(1), "good", "10Gi")
+    claims.expect(release.set("image.tag=again"), "again", "10Gi")
+    claims.expect(release.set(for_both("enabled=false")), "again", "10Gi")
+
+
+def main() -> None:
+    if len(sys.argv) > 1:
+        print(__doc__, file=sys.stderr)
+        sys.exit(2)
+    kubectl = tool("kubectl")
+    helms = {name: tool(name) for name in ("helm", "helm4")}
+    with api_server(kubectl):
+        Path("class.json").write_text(json.dumps(CLASS))
+        output(kubectl, "create", "--filename=class.json")
+        for name, helm in helms.items():
+            check_grown_by_value(Release(helm, kubectl, f"{name}-value", f"--set={ENABLED}"))
+            check_grown_by_kubectl(Release(helm, kubectl, f"{name}-kubectl"))
+            check_rollbacks(Release(helm, kubectl, f"{name}-no-hooks", f"--set={ENABLED}", "--no-hooks"))
+            for commit in RELEASED:
+                chart = str(Path(f"{commit}.tgz").resolve())
+                output("git", "-C", str(ROOT), "archive", f"--output={chart}", f"{commit}:charts")
+                check_released(Release(helm, kubectl, f"{name}-{commit}", f"--set={ENABLED}", chart=chart))
+            print(f"ok: {name} keeps the claims through upgrades, rollbacks and growth", flush=True)
+
+
+if __name__ == "__main__":
+    with script():
+        main()

@@ -1,0 +1,110 @@
+#!/usr/bin/env python3
+"""Tests that a change which would strand a release is refused before Helm changes anything, and that the advised steps work.
+
+usage: tests/kubernetes/chart/refusals.py
+
+Uses an API server without controllers, like scaled.py. The test creates the pods in their place.
+"""
+
+import json
+from pathlib import Path
+
+from scaled import Failed, Release, api_server, output, script, tool
+
+REFUSED = {
+    "ports.peer=7100": "ports.peer changes from 7000 to 7100",
+    "config.KUBERAFT_PEER_ADDR=0.0.0.0:7100": "ports.peer changes",
+    "tls.peer.secretName=first,adminAccess=network": "tls.peer.mode changes from auto to certificates",
+    "upgrade.partition=2,auth.enabled=true": "auth.enabled cannot be tried",
+    "upgrade.partition=2,tls.enabled=true,tls.selfSigned.enabled=true": "tls.enabled cannot be tried",
+    "upgrade.partition=2,ports.client=8001": "ports.client cannot be tried",
+    "valueBytesMax=4MiB": "requestBytesMax must be larger",
+    "resources.limits.memory=128Mi": "below resources.requests.memory",
+    "serviceAccount.create=false,serviceAccount.name=absent": "Create it first",
+    "maxMembers=2": "Scale down first",
+    "fullnameOverride=other": "would start empty",
+    "nameOverride=other": "would start empty",
+    "persistence.size=20Gi": "--cascade=orphan",
+    "persistence.storageClassName=fast": "persistence.storageClassName",
+    "persistence.enabled=false": "persistence.enabled",
+    "backup.persistence.storageClassName=fast": "existingClaim",
+    "service.ipFamilies={IPv6}": "service.ipFamilies",
+}
+
+
+def start_pods(release):
+    template = json.loads(output(release.kubectl, "get", release.stateful_set, "--output=json"))["spec"]["template"]
+    template["spec"].setdefault("volumes", []).append({"name": "data", "emptyDir": {}})
+    status = {"containerStatuses": [{"name": "kuberaft", "ready": True, "restartCount": 0, "image": "", "imageID": ""}]}
+    for ordinal in range(3):
+        name = f"{release.name}-kuberaft-{ordinal}"
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": template["spec"]}
+        Path("pod.json").write_text(json.dumps(pod))
+        output(release.kubectl, "replace", "--force", "--filename=pod.json")
+        output(release.kubectl, "patch", "pod", name, "--subresource=status", "--patch", json.dumps({"status": status}))
+
+
+def expect_refusal(release, value, reason):
+    try:
+        said = output(*release.set(value))
+    except Failed as error:
+        said = str(error)
+    if reason not in said or "Nothing was changed" not in said:
+        raise Failed(f"{value} is not refused with '{reason}': {said}")
+
+
+def check_refusals(release):
+    start_pods(release)
+    for value, reason in REFUSED.items():
+        expect_refusal(release, value, reason)
+    release.expect(release.set("persistence.size=10240Mi,ports.client=8001,maxMembers=3"), 3, "good")
+    output(release.kubectl, "delete", release.stateful_set)
+    release.expect(release.set("persistence.size=20Gi"), 3, "good")
+    release.scale(0)
+    release.expect(release.set("ports.peer=7100"), 0, "good")
+    # The pods still have the old port, as after a sync that has stopped at the first one.
+    release.scale(3)
+    release.expect(release.set("ports.peer=7000"), 3, "good")
+
+
+def check_trust(release):
+    start_pods(release)
+    expect_refusal(release, "tls.peer.secretName=second", "no CA in common")
+    release.expect(release.set("tls.peer.secretName=both"), 3, "good")
+
+
+def check_old_pods_keep_what_they_need(release):
+    name = f"{release.name}-kuberaft"
+    needed = [f"serviceaccount/{name}", f"secret/{name}-client-tls", f"clusterrolebinding/default:{name}:token-review"]
+    unsecured = "auth.tokenReview=false,tls.enabled=false,tls.selfSigned.enabled=false"
+    change = release.set(f"serviceAccount.name={release.name},{unsecured}")
+    for is_kept in (True, False):
+        start_pods(release)
+        # The second run of the same upgrade must not take away what the first has kept.
+        for _ in range(2):
+            output(*change)
+        found = output(release.kubectl, "get", *needed, "--ignore-not-found", "--output=name").split()
+        bound = output(release.kubectl, "get", "rolebinding", name, f"{name}-rollback",
+                       "--output=jsonpath={..subjects[*].name}").split()
+        if len(found) != len(needed) * is_kept or (name in bound) != is_kept:
+            raise Failed(f"with {'old' if is_kept else 'new'} pods, there are {found}, and {bound} have the role")
+
+
+def main():
+    kubectl = tool("kubectl")
+    helms = {name: tool(name) for name in ("helm", "helm4")}
+    with api_server(kubectl):
+        for name, bodies in {"first": ["AAAA"], "second": ["BBBB"], "both": ["BBBB", "AAAA"]}.items():
+            bundle = "".join(f"-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n" for body in bodies)
+            output(kubectl, "create", "secret", "generic", name, f"--from-literal=ca.crt={bundle}")
+        for name, helm in helms.items():
+            check_refusals(Release(helm, kubectl, f"{name}-refused", "--set=backup.enabled=true"))
+            check_trust(Release(helm, kubectl, f"{name}-trust", "--set=tls.peer.secretName=first"))
+            secured = "--set=auth.tokenReview=true,tls.enabled=true,tls.selfSigned.enabled=true"
+            check_old_pods_keep_what_they_need(Release(helm, kubectl, f"{name}-kept", secured))
+            print(f"ok: {name} refuses {len(REFUSED) + 1} changes, and keeps what old pods need", flush=True)
+
+
+if __name__ == "__main__":
+    with script():
+        main()

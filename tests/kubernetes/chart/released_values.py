@@ -1,0 +1,78 @@
+#!/usr/bin/env python3
+"""Tests this chart with the values files of each released chart, and with each way of installing it.
+
+usage: tests/kubernetes/chart/released_values.py
+
+Each file is rendered with today's defaults, and with the release's, which `--reuse-values` passes on. The installs use an API
+server without controllers, like scaled.py.
+"""
+
+import re
+import shutil
+from pathlib import Path
+
+from scaled import CHART, ROOT, Failed, Release, api_server, output, script, tool
+
+RELEASED = ("d7f9d58", "c044eec", "68e99d8", "542dbfd", "63e98ed1", "f7ae5c32")
+WAYS = {"plain": [], "bare": ["--no-hooks"]}
+# No later chart renders with the defaults of the first, so it is upgraded only as the manual says.
+NOT_REUSABLE = RELEASED[0]
+UPGRADES = ("--reuse-values", "--reset-then-reuse-values")
+
+
+def check_values(helm, folder, tests):
+    reused = shutil.copytree(CHART, folder / "reused/kuberaft")
+    shutil.copy(folder / "charts/kuberaft/values.yaml", reused)
+    options = folder / tests / "options"
+    files = [folder / "charts/kuberaft/values.yaml", *folder.glob(f"{tests}/every-option.yaml"), *sorted(options.glob("*"))]
+    for file in files:
+        below = re.match(r"# On top of: (.*)", file.read_text())
+        given = [options / f"{name}.yaml" for name in below[1].split(", ")] if below else []
+        flags = ["--kube-version=1.34.0", *(f"--values={each}" for each in [*given, file])]
+        output(helm, "template", "kv", CHART, *flags)
+        if folder.name != NOT_REUSABLE:
+            output(helm, "template", "kv", reused, "--is-upgrade", *flags)
+    return len(files)
+
+
+def check_helm(helm, kubectl, folder):
+    for (way, flags), upgrade in zip(WAYS.items(), UPGRADES, strict=True):
+        name = f"{Path(helm).name}-{folder.name}-{way}"
+        release = Release(helm, kubectl, name, "--set=backup.enabled=true", *flags, chart=str(folder / "charts/kuberaft"))
+        reuse = UPGRADES[1] if folder.name == NOT_REUSABLE else upgrade
+        release.expect(release.upgrade(reuse, "--set=image.tag=new", *flags), 3, "new")
+        output(kubectl, "get", "pvc", f"{name}-kuberaft-backup")
+        if "events.k8s.io" not in output(kubectl, "get", "role", f"{name}-kuberaft", "--output=json"):
+            raise Failed(f"the members of {name} can no longer publish Events")
+        release.expect([*release.rollback(1), *flags], 3, "good")
+
+
+def check_applied(helm, kubectl, folder):
+    """As Argo CD and `kubectl apply` do it."""
+    for chart in (folder / "charts/kuberaft", CHART):
+        flags = ["--kube-version=1.34.0", "--skip-tests", "--set=backup.enabled=true"]
+        Path("all.yaml").write_text(output(helm, "template", f"applied-{folder.name}", chart, *flags))
+        output(kubectl, "apply", "--filename=all.yaml")
+
+
+def main():
+    kubectl = tool("kubectl")
+    helms = [tool(name) for name in ("helm", "helm4")]
+    with api_server(kubectl):
+        for commit in RELEASED:
+            folder = Path(commit).resolve()
+            folder.mkdir()
+            # A release has the chart's tests in one of these folders.
+            tests = output("git", "-C", ROOT, "ls-tree", "--name-only", commit, "tests/chart", "tests/kubernetes/chart")
+            output("git", "-C", ROOT, "archive", f"--output={folder}.tar", commit, "charts", tests)
+            output("tar", "--extract", f"--file={folder}.tar", f"--directory={folder}")
+            count = check_values(helms[0], folder, tests)
+            check_applied(helms[0], kubectl, folder)
+            for helm in helms:
+                check_helm(helm, kubectl, folder)
+            print(f"ok: {count} values files of {commit} render, and its releases upgrade and roll back", flush=True)
+
+
+if __name__ == "__main__":
+    with script():
+        main()
