@@ -128,7 +128,7 @@ class Trial:
 
     def cli(self, *words: str | Path, at: list[Member] | None = None, code: int = 0) -> bytes:
         environment = {"HOME": str(self.folder), "KUBERAFT_TIMEOUT": f"{self.patience_s}s",
-                       "KUBERAFT_ENDPOINTS": ",".join(member.client for member in at or self.running() or self.members)}
+                       "KUBERAFT_ENDPOINTS": ",".join(member.client_addr for member in at or self.running() or self.members)}
         done = subprocess.run([self.program, *words], env=environment, stdin=subprocess.DEVNULL, capture_output=True, check=False)
         if done.returncode != code:
             raise Failed(f"`{' '.join(map(str, words))}` exits with {done.returncode}: {(done.stdout + done.stderr)[-600:]!r}")

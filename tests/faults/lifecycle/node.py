@@ -2,8 +2,6 @@
 
 import base64
 import json
-import os
-import signal
 import subprocess
 import time
 from enum import Enum
@@ -11,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from harness.net import Response, request
-from harness.process import spawn
+from harness.node import NodeProcess
 from volume import MIB, RESERVE_BYTES, Volume
 
 PASSWORD = "lifecycle"
@@ -44,20 +42,14 @@ class Flags(NamedTuple):
     following: dict[str, str] | None = None
 
 
-class Node:
+class Node(NodeProcess):
     def __init__(self, name: str, port: int, mode: Mode, program: str) -> None:
-        self.name = name
-        self.client_addr = f"127.0.0.1:{port}"
-        self.peer_addr = f"127.0.0.1:{port + 1}"
+        super().__init__(name, f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}", Path(f"{name}.log"))
         self.mode = mode
         self.program = program
         self.flags = Flags((self,))
         self.volume = Volume(Path(name))
-        self.log = Path(f"{name}.log")
-        self.process: subprocess.Popen[bytes] | None = None
-        self.is_paused = False
         self.scrubs_often = False
-        self.log_offset = 0
         self.started_at = 0.0
 
         # The rest is what the oracle knows. This is its ID when it was last a voter.
@@ -71,9 +63,6 @@ class Node:
         self.was_full = False
         self.has_served_values = False
 
-    def __repr__(self) -> str:
-        return self.name
-
     def lists_only_itself(self) -> bool:
         return self.flags.listed == (self,)
 
@@ -81,59 +70,22 @@ class Node:
         shared = [self.mode.value, f"--name={self.name}", f"--data-dir={self.volume.data_dir}", "--bcrypt-cost=4",
                   f"--election-timeout={ELECTION_TIMEOUT_MS}ms", f"--heartbeat-interval={HEARTBEAT_INTERVAL_MS}ms"]
         if self.mode is Mode.SERVE:
-            listed = ",".join(f"{node.name}/{node.peer_addr}" for node in self.flags.listed)
-            return [*shared, f"--client-addr={self.client_addr}", f"--peer-addr={self.peer_addr}", f"--quota-bytes={quota_bytes}",
-                    *([] if self.lists_only_itself() else [f"--initial-cluster={listed}"]),
-                    *(["--join=auto"] if self.flags.joins else [])]
-        listed = ",".join(f"{node.name}=http://{node.peer_addr}" for node in self.flags.listed)
-        return [*shared, f"--listen-client-urls=http://{self.client_addr}", f"--advertise-client-urls=http://{self.client_addr}",
-                f"--listen-peer-urls=http://{self.peer_addr}", f"--initial-advertise-peer-urls=http://{self.peer_addr}",
-                f"--initial-cluster={listed}", f"--initial-cluster-state={'existing' if self.flags.joins else 'new'}",
-                f"--quota-backend-bytes={quota_bytes}", "--log-format=console",
+            addresses = self.serve_flags(() if self.lists_only_itself() else self.flags.listed)
+            return [*shared, *addresses, f"--quota-bytes={quota_bytes}", *(["--join=auto"] if self.flags.joins else [])]
+        return [*shared, *self.etcd_flags(self.flags.listed), f"--quota-backend-bytes={quota_bytes}",
+                f"--initial-cluster-state={'existing' if self.flags.joins else 'new'}",
                 # The check would add five seconds to each change of members.
                 "--strict-reconfig-check=false"]
 
     def start(self, quota_bytes: int, *more: str) -> subprocess.Popen[bytes]:
-        assert self.process is None, f"{self} is running"
         command = [self.program, *self.arguments(quota_bytes), *more]
         environment = TUNING | (self.flags.following or {})
         if self.scrubs_often:
             environment["KUBERAFT_LOG_SCRUB_INTERVAL"] = "1s"
-        with self.log.open("ab", buffering=0) as log:
-            log.write(f"\n$ {' '.join(command)}\n".encode())
-            self.log_offset = log.tell()
         self.started_at = time.monotonic()
-        self.process = spawn(command, self.log, env=environment)
         self.was_ready = False
         self.has_served_values = False
-        return self.process
-
-    def exit_code(self) -> int | None:
-        """Returns the exit code of a process that has ended by itself."""
-        return self.process.poll() if self.process else None
-
-    def responds(self) -> bool:
-        return self.process is not None and self.exit_code() is None and not self.is_paused
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-        self.process = None
-        self.is_paused = False
-
-    def pause(self) -> None:
-        if self.process and self.responds():
-            self.process.send_signal(signal.SIGSTOP)
-            # The signal is asynchronous, and a copy of the disk needs every thread stopped.
-            if self.process.returncode is None:
-                os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
-                self.is_paused = True
-
-    def resume(self) -> None:
-        if self.process and self.is_paused:
-            self.process.send_signal(signal.SIGCONT)
-        self.is_paused = False
+        return self.launch(command, environment)
 
     def request(self, method: str, path: str, body: bytes | None = None, headers: dict[str, str] = ROOT,
                 timeout_s: float = 30) -> Response:
@@ -145,10 +97,6 @@ class Node:
 
     def status(self) -> dict[str, Any]:
         return self.get("/v1/status").json()
-
-    def output(self) -> str:
-        """Returns what the latest process has logged."""
-        return self.log.read_bytes()[self.log_offset:].decode(errors="replace")
 
     def last_words(self) -> str:
         return "".join(f"\n      {line[:400]}" for line in self.output().splitlines()[-3:])
