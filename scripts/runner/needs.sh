@@ -12,7 +12,7 @@ tools=' actionlint cargo-deny coredns helm helm4 kube-apiserver kubeadm kubectl 
 declare -A implied_by=(
     [rust]='cc make' [clippy]=rust [debug]=rust [release]=rust [planted]=rust [released]=rust [cargo-deny]=rust
     [etcd]=go [earlier-etcds]=go [s3]=go [helm]=go [helm4]=go [kube-apiserver]=go [coredns]=go [actionlint]='go shellcheck'
-    [chart-python]=python3 [cluster]='python3 curl openssl helm helm4 kubectl'
+    [chart-python]=python3 [pytest]=python3 [cluster]='pytest curl openssl helm helm4 kubectl'
 )
 
 is_known_need() {
@@ -130,10 +130,5 @@ need_etcd() { ETCD=$(scripts/etcd) && ETCDUTL=$(scripts/tool etcdutl) && export 
 need_earlier-etcds() { ETCD_3_5=$(scripts/tool etcd-3.5) && ETCD_3_6=$(scripts/tool etcd-3.6) && export ETCD_3_5 ETCD_3_6; }
 need_s3() { S3_SERVER=$(scripts/s3-server) && export S3_SERVER; }
 
-# The chart's tests look up the types of the Kubernetes API in Python packages, installed where only they see them.
-need_chart-python() {
-    local folder=$cache/chart-python wanted=tests/kubernetes/chart/requirements.txt
-    ! cmp --silent "$wanted" "$folder/installed.txt" || return 0
-    python3 -m venv --clear "$folder" && "$folder/bin/pip" install --quiet --no-compile --requirement "$wanted" &&
-        cp "$wanted" "$folder/installed.txt"
-}
+need_pytest() { scripts/python -c ''; }
+need_chart-python() { scripts/python --group chart -c ''; }

@@ -7,14 +7,13 @@ import re
 import subprocess
 import time
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
-from typing import NamedTuple
 
 from harness import Failed, damage
 from harness.net import NO_RESPONSE
 from harness.wait import until
-from member import Member
+
+from .member import Member
 
 DATA_DAMAGED = 3
 DISK_FAILED = 4
@@ -24,25 +23,6 @@ COLD = "large/0011"
 OTHER_COLD = "large/0033"
 SMALL = "small/0005"
 DAMAGE_FINDINGS = {"value_damaged", "log_damaged", "state_damaged", "repair_blocked"}
-
-Run = Callable[["Trial"], None]
-
-
-class Row(NamedTuple):
-    run: Run
-    is_long: bool
-    about: str = ""
-
-
-ROWS: dict[str, Row] = {}
-
-
-def row(run: Run, is_long: bool = False) -> Run:
-    ROWS[run.__name__] = Row(run, is_long, run.__doc__ or "")
-    return run
-
-
-long_row = partial(row, is_long=True)
 
 
 def equal(found: object, wanted: object) -> None:

@@ -4,12 +4,13 @@ import subprocess
 from pathlib import Path
 from typing import NamedTuple
 
-from command import ENVIRONMENT
 from harness.net import NO_RESPONSE, metrics
-from history import SECOND_US, Era
-from node import Node
-from store import Store
-from verdict import Promise, Violation
+
+from .command import ENVIRONMENT
+from .history import SECOND_US, Era
+from .node import Node
+from .store import Store
+from .verdict import Promise, Violation
 
 
 class Window(NamedTuple):

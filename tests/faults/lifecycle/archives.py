@@ -7,15 +7,13 @@ from contextlib import contextmanager
 from datetime import datetime
 from random import Random
 
-import backups
-import disks
-import points
-from archiver import Archiver, Claim, Window
-from cluster import Backup, Cluster
-from command import kill_soon
-from history import SECOND_US, now_us
-from store import BASE, LOG
-from verdict import Promise, Violation, note
+from . import backups, disks, points
+from .archiver import Archiver, Claim, Window
+from .cluster import Backup, Cluster
+from .command import kill_soon
+from .history import SECOND_US, now_us
+from .store import BASE, LOG
+from .verdict import Promise, Violation, note
 
 
 def launch(cluster: Cluster, archiver: Archiver, random: Random, interval: str = "300ms", base_interval: str = "24h") -> None:

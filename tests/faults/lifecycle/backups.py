@@ -5,15 +5,13 @@ import json
 from pathlib import Path
 from random import Random
 
-import members
-import oracle
-import recoveries
-from cluster import Backup, Cluster
-from command import Command, kill_soon, kill_while_writing
-from history import difference
-from node import Flags, Mode, Node
-from verdict import Promise, Violation, note
-from volume import MIB
+from . import members, oracle, recoveries
+from .cluster import Backup, Cluster
+from .command import Command, kill_soon, kill_while_writing
+from .history import difference
+from .node import Flags, Mode, Node
+from .verdict import Promise, Violation, note
+from .volume import MIB
 
 RESTORE = ("snapshot", "restore")
 IMPORT = ("import-etcd",)

@@ -8,9 +8,10 @@ from contextlib import contextmanager
 from random import Random
 
 from harness.net import Response
-from history import Era, History, Write, checksum_of, now_us
-from node import ROOT, Node
-from verdict import Promise, Violation, Waiter, note
+
+from .history import Era, History, Write, checksum_of, now_us
+from .node import ROOT, Node
+from .verdict import Promise, Violation, Waiter, note
 
 # The first key of every cluster. It is never deleted.
 ANCHOR = "anchor"

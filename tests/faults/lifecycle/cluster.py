@@ -5,14 +5,14 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple, TypeVar
 
-import oracle
-from archiver import Archive
-from client import ANCHOR, Client
-from command import Command, Result, kill_soon
-from history import History, now_us
-from node import PASSWORD, QUOTA_BYTES, Flags, Mode, Node
-from verdict import Promise, Violation, Waiter, note
-from volume import SCRATCH
+from . import oracle
+from .archiver import Archive
+from .client import ANCHOR, Client
+from .command import Command, Result, kill_soon
+from .history import History, now_us
+from .node import PASSWORD, QUOTA_BYTES, Flags, Mode, Node
+from .verdict import Promise, Violation, Waiter, note
+from .volume import SCRATCH
 
 T = TypeVar("T")
 DISK_FAILED = 4

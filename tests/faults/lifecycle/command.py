@@ -6,9 +6,9 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from node import PASSWORD
-from verdict import Promise, Violation, note
-from volume import Volume
+from .node import PASSWORD
+from .verdict import Promise, Violation, note
+from .volume import Volume
 
 LOG = Path("commands.log")
 S3_ADDR = "127.0.0.1:7100"

@@ -3,12 +3,12 @@
 from pathlib import Path
 from random import Random
 
-import members
-import oracle
-from cluster import Cluster
 from harness import damage
-from node import Node
-from verdict import Promise, Violation, note
+
+from . import members, oracle
+from .cluster import Cluster
+from .node import Node
+from .verdict import Promise, Violation, note
 
 # For each kind of file, the offset of a bit that is in use.
 PLACES = {damage.VALUES: damage.IN_VALUE_INDEX, damage.STATE: 4, damage.IDENTITY: 4, damage.SEGMENTS: damage.IN_SEGMENT_HEADER}

@@ -5,20 +5,16 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-import members
-import oracle
-import recoveries
-import settings
-import standbys
-from client import EXCESS, LARGE_BYTES_MAX
-from cluster import Cluster
-from command import Result
-from node import QUOTA_BYTES, Flags, Node
-from phases import BRIEFLY, FENCED, FORCE, FORWARDING, PHASES, PROMOTED, SHADOW, Phase, Scene, report
-from settings import SMALL_QUOTA_BYTES
-from standbys import PROMOTE
-from verdict import Promise, Violation, note
-from volume import MIB
+from . import members, oracle, recoveries, settings, standbys
+from .client import EXCESS, LARGE_BYTES_MAX
+from .cluster import Cluster
+from .command import Result
+from .node import QUOTA_BYTES, Flags, Node
+from .phases import BRIEFLY, FENCED, FORCE, FORWARDING, PHASES, PROMOTED, SHADOW, Phase, Scene, report
+from .settings import SMALL_QUOTA_BYTES
+from .standbys import PROMOTE
+from .verdict import Promise, Violation, note
+from .volume import MIB
 
 ABORT = ["follow", "abort"]
 LIFT = ["follow", "fence", "--lift", "--yes"]

@@ -3,14 +3,14 @@
 import time
 from random import Random
 
-import members
-import oracle
-from client import LARGE_BYTES_MAX
-from cluster import Cluster, ClusterCopy, Copy
 from harness.wait import poll
-from node import Node
-from verdict import Promise, Violation, note
-from volume import MIB, RESERVE_BYTES
+
+from . import members, oracle
+from .client import LARGE_BYTES_MAX
+from .cluster import Cluster, ClusterCopy, Copy
+from .node import Node
+from .verdict import Promise, Violation, note
+from .volume import MIB, RESERVE_BYTES
 
 DATA_DAMAGED = 3
 

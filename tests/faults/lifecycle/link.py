@@ -5,7 +5,7 @@ import socket
 import threading
 from collections.abc import Callable
 
-from node import Node
+from .node import Node
 
 CHUNK_BYTES = 1 << 16
 

@@ -5,12 +5,13 @@ import re
 import time
 from random import Random
 
-import oracle
-from cluster import Cluster, Copy
-from command import kill_soon, kill_while_writing
 from harness.wait import poll
-from node import ELECTION_TIMEOUT_MS, PASSWORD, Flags, Mode, Node
-from verdict import Promise, Violation, note
+
+from . import oracle
+from .cluster import Cluster, Copy
+from .command import kill_soon, kill_while_writing
+from .node import ELECTION_TIMEOUT_MS, PASSWORD, Flags, Mode, Node
+from .verdict import Promise, Violation, note
 
 MEMBERS_MAX = 5
 

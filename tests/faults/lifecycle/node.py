@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 
 from harness.net import Response, request
 from harness.node import NodeProcess
-from volume import MIB, RESERVE_BYTES, Volume
+
+from .volume import MIB, RESERVE_BYTES, Volume
 
 PASSWORD = "lifecycle"
 ROOT = {"Authorization": "Basic " + base64.b64encode(f"root:{PASSWORD}".encode()).decode()}

@@ -6,10 +6,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from client import ANCHOR
-from history import History, Row, State, checksum_of, difference
-from node import ROOT, Mode, Node
-from verdict import Promise, Violation
+from .client import ANCHOR
+from .history import History, Row, State, checksum_of, difference
+from .node import ROOT, Mode, Node
+from .verdict import Promise, Violation
 
 STREAM = ROOT | {"Accept": "application/x-ndjson"}
 # The timeout of a read that a node may rightly hold back. A response that comes later goes unchecked.

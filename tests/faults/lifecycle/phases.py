@@ -6,16 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 from random import Random
 from typing import Any, NamedTuple, TypeVar
 
-import oracle
-import settings
-import standbys
-from cluster import Cluster
-from command import Result
-from history import History, difference
-from link import Link
-from node import ROOT, Flags, Node
-from standbys import PROMOTE, Site, phase
-from verdict import Promise, Violation, note
+from . import oracle, settings, standbys
+from .cluster import Cluster
+from .command import Result
+from .history import History, difference
+from .link import Link
+from .node import ROOT, Flags, Node
+from .standbys import PROMOTE, Site, phase
+from .verdict import Promise, Violation, note
 
 T = TypeVar("T")
 FORCE = [*PROMOTE, "--force"]

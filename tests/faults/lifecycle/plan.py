@@ -10,16 +10,8 @@ from collections.abc import Callable
 from random import Random
 from typing import NamedTuple
 
-import archives
-import backups
-import corruption
-import crossings
-import disks
-import members
-import recoveries
-import settings
-import standbys
-from cluster import Cluster
+from . import archives, backups, corruption, crossings, disks, members, recoveries, settings, standbys
+from .cluster import Cluster
 
 
 class Action(NamedTuple):
@@ -49,7 +41,7 @@ STANDBY_ACTIONS = {
     "abort-switch": Action(standbys.abort, 0, allows_previous=False),
 }
 STEPS_PER_STANDBY = 8
-# No seed draws these: `run --crossings` gives each a sequence of its own.
+# No seed draws these: `test_crossing` gives each a sequence of its own.
 CROSSING_ACTIONS = {name: Action(run, 0, allows_previous=False) for name, run in crossings.CROSSINGS.items()}
 ACTIONS = {
     NOTHING: Action(lambda _cluster, _random: None, 0),

@@ -5,11 +5,11 @@ from datetime import UTC, datetime, timedelta
 from random import Random
 from typing import NamedTuple
 
-from archiver import Claim
-from client import EXCESS
-from cluster import Cluster
-from history import Era, History, Row, State, Write, checksum_of, difference
-from verdict import Promise, Violation, note
+from .archiver import Claim
+from .client import EXCESS
+from .cluster import Cluster
+from .history import Era, History, Row, State, Write, checksum_of, difference
+from .verdict import Promise, Violation, note
 
 EPOCH = datetime.fromtimestamp(0, UTC)
 

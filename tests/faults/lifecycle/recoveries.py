@@ -2,13 +2,12 @@
 
 from random import Random
 
-import members
-import oracle
-from cluster import Cluster
-from command import Command, kill_while_writing
-from history import History, State, difference
-from node import Flags, Mode, Node
-from verdict import Promise, Violation, note
+from . import members, oracle
+from .cluster import Cluster
+from .command import Command, kill_while_writing
+from .history import History, State, difference
+from .node import Flags, Mode, Node
+from .verdict import Promise, Violation, note
 
 FORCE = "--force-new-cluster"
 

@@ -1,4 +1,4 @@
-"""Runs one plan. `run` starts it in new namespaces, in the folder for its logs."""
+"""Runs one plan. test_lifecycle.py starts it in new namespaces, in the folder for its logs."""
 
 import fcntl
 import socket
@@ -7,15 +7,14 @@ import sys
 from pathlib import Path
 from random import Random
 
-import members
-import oracle
-from archiver import Archive
-from cluster import Cluster
-from node import Mode
-from plan import ACTIONS, Plan
-from store import Bucket, Store
-from verdict import Violation, Waiter, note
-from volume import SCRATCH, mount_tmpfs
+from . import members, oracle
+from .archiver import Archive
+from .cluster import Cluster
+from .node import Mode
+from .plan import ACTIONS, Plan
+from .store import Bucket, Store
+from .verdict import Violation, Waiter, note
+from .volume import SCRATCH, mount_tmpfs
 
 SIOCSIFFLAGS = 0x8914
 IFF_UP = 1

@@ -2,12 +2,12 @@
 
 from random import Random
 
-import oracle
-from client import EXCESS, LARGE_BYTES_MAX
-from cluster import Cluster
-from node import QUOTA_BYTES
-from verdict import Promise, Violation, note
-from volume import MIB, RESERVE_BYTES
+from . import oracle
+from .client import EXCESS, LARGE_BYTES_MAX
+from .cluster import Cluster
+from .node import QUOTA_BYTES
+from .verdict import Promise, Violation, note
+from .volume import MIB, RESERVE_BYTES
 
 # Above what the client's keys ever take, so that only the keys below EXCESS can reach it.
 SMALL_QUOTA_BYTES = 4 * MIB

@@ -7,11 +7,11 @@ import time
 from random import Random
 from typing import NamedTuple
 
-import oracle
-from cluster import Cluster
-from command import Command, kill_soon
-from node import PASSWORD, ROOT, Flags, Node
-from verdict import Promise, Violation, note
+from . import oracle
+from .cluster import Cluster
+from .command import Command, kill_soon
+from .node import PASSWORD, ROOT, Flags, Node
+from .verdict import Promise, Violation, note
 
 PROMOTE = ["follow", "promote", "--yes"]
 

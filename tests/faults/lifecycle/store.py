@@ -6,10 +6,11 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from command import S3_ADDR, S3_REGION, S3_SECRET, S3_USER
 from harness.net import request
 from harness.process import spawn
-from verdict import Waiter
+
+from .command import S3_ADDR, S3_REGION, S3_SECRET, S3_USER
+from .verdict import Waiter
 
 # Next to the logs, so that a failure keeps it. The S3 server also needs extended attributes, which a tmpfs may lack.
 ROOT = Path("store")

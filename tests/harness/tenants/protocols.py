@@ -6,13 +6,21 @@ import json
 from typing import Any, NamedTuple
 
 from . import wire
-from .hpack import read_varint, varint
 from .wire import Request
 
 JSON = {"content-type": "application/json"}
 LEASE_SECONDS = 3600
 # The fields of one of etcd's messages, as (number, name, value). A list is a nested message, and a tuple is repeated.
 Message = list[tuple[int, str, Any]]
+
+
+def varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def read_varint(source: io.BytesIO) -> int:
+    byte = source.read(1)[0]
+    return byte if byte < 128 else byte & 127 | read_varint(source) << 7
 
 
 def bearer(token: str) -> dict[str, str]:

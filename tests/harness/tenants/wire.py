@@ -1,13 +1,14 @@
 """HTTP/1.1, WebSocket and HTTP/2 connections to a loopback port, which can leave requests unfinished and responses unread."""
 
 import asyncio
+import functools
 import socket
 import struct
 from abc import ABC, abstractmethod
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from . import hpack
+import hpack
 
 HOST = "127.0.0.1"
 DATA, HEADERS, RESET, SETTINGS, PING, WINDOW_UPDATE, CONTINUATION = 0, 1, 3, 4, 6, 8, 9
@@ -206,6 +207,17 @@ class Stream(Exchange):
             self.connection.write(RESET, 0, self.number, (8).to_bytes(4))
 
 
+# Neither side uses HPACK's dynamic table. So the results can be cached, and the headers of a closed stream can be ignored.
+@functools.lru_cache
+def encode_header(name: str, value: str) -> bytes:
+    return hpack.Encoder().encode([hpack.NeverIndexedHeaderTuple(name, value)], huffman=False)
+
+
+@functools.lru_cache
+def decode_headers(block: bytes) -> dict[str, str]:
+    return dict(hpack.Decoder().decode(block))
+
+
 # The event loop refers to a task only weakly, and that of a closed connection has yet to end.
 RECEIVERS: set[asyncio.Task] = set()
 
@@ -237,7 +249,7 @@ class Http2:
         headers = {":method": request.method, ":scheme": "http", ":authority": HOST, ":path": request.path}
         if request.body and "te" not in request.headers:
             headers["content-length"] = str(len(request.body))
-        block = hpack.encode(headers | request.headers)
+        block = b"".join(encode_header(*header) for header in (headers | request.headers).items())
         kind, flags = HEADERS, 0 if request.body or request.is_open else END_STREAM
         while block:
             piece, block = block[:FRAME_BYTES], block[FRAME_BYTES:]
@@ -288,7 +300,7 @@ class Http2:
         if kind == DATA:
             stream.received += payload
         elif kind == HEADERS:
-            stream.headers |= hpack.decode(payload)
+            stream.headers |= decode_headers(payload)
         elif kind == WINDOW_UPDATE:
             stream.window += int.from_bytes(payload)
         stream.is_reset |= kind == RESET

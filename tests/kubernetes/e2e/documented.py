@@ -6,7 +6,7 @@ import re
 import shlex
 import textwrap
 
-from cluster import Failed
+from .cluster import Failed
 
 DOCS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "docs")
 

@@ -6,7 +6,7 @@ import re
 import shutil
 import subprocess
 
-from cluster import Failed, command
+from .cluster import Failed, command
 
 
 class Missing(Exception):
@@ -39,7 +39,7 @@ class Environment:
 
     def need_program(self):
         if not self.program:
-            raise Unsuited("needs KUBERAFT_E2E_CLUSTER, a program that cuts, crashes and boots nodes (--help)")
+            raise Unsuited("needs KUBERAFT_E2E_CLUSTER, a program that cuts, crashes and boots nodes (see tests/README.md)")
 
     def run(self, *words):
         self.need_program()

@@ -4,7 +4,7 @@ import json
 import http.client
 import time
 
-from cluster import RELEASE, SET, Failed
+from .cluster import RELEASE, SET, Failed
 
 POD, PORT = "e2e-load", 7070
 

@@ -2,8 +2,8 @@
 
 import os
 
-from cluster import ROOT, Failed, command
-from environment import Missing
+from .cluster import ROOT, Failed, command
+from .environment import Missing
 
 POD, PORT = "e2e-s3", 7070
 BUCKET, USER, PASSWORD = "backups", "user", "only-for-this-test"

@@ -1,28 +1,9 @@
-"""What a row is, and what it may use."""
+"""What a row may use."""
 
 import time
 
-from cluster import Failed, names
-from load import Measured, milliseconds
-
-ROWS = {}
-
-
-class Row:
-    def __init__(self, run, is_quick, is_fresh):
-        self.run, self.name, self.is_quick, self.is_fresh = run, run.__name__, is_quick, is_fresh
-        self.about = (run.__doc__ or "").strip()
-
-
-def row(is_quick=False, is_fresh=False):
-    """Registers a row, in the order of definition. Quick ones are in the short selection; fresh ones destroy all data
-    themselves, so the load must have finished. All others begin with three settled members."""
-
-    def register(run):
-        ROWS[run.__name__] = Row(run, is_quick, is_fresh)
-        return run
-
-    return register
+from .cluster import Failed, names
+from .load import Measured, milliseconds
 
 
 class Test:

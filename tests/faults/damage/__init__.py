@@ -1,0 +1,1 @@
+"""Damages members' files, and checks what docs/repair.md promises. Each case has its own cluster on loopback."""

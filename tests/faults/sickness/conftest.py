@@ -1,0 +1,15 @@
+import contextlib
+
+import pytest
+
+from .trial import Trial
+
+
+@pytest.fixture
+def t(request, program, patience_s):
+    """Yields a trial whose cluster has not started. A failure shows the members' logs."""
+    options = request.config.option
+    with contextlib.ExitStack() as cleanup:
+        trial = Trial(program, options.other, options.previous, patience_s, cleanup)
+        request.node.logs = trial.logs
+        yield trial
