@@ -125,7 +125,9 @@ class Trial:
 
     def writing(self, member: int) -> contextlib.AbstractContextManager[None]:
         """Keeps the disks and links in use, with values that need more than one packet. These writes may fail."""
-        return repeating(lambda: self.request(member, "PUT", "/v1/kv/load?timeout=2s", b"x" * 2048), 0.2)
+        # Compression would fit a repeated letter into one.
+        value = random.Random(1).randbytes(2048).hex().encode()
+        return repeating(lambda: self.request(member, "PUT", "/v1/kv/load?timeout=2s", value), 0.2)
 
     def status(self, member: int) -> dict[str, Any]:
         response = self.request(member, "GET", "/v1/status")
