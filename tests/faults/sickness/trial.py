@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import os
+import random
 import re
 import subprocess
 import threading
