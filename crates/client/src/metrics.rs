@@ -377,7 +377,7 @@ mod tests {
     fn the_reference_lists_every_metric_and_no_other() {
         let page = include_str!("../../../docs/metrics.md");
         let is_own = |line: &&str| {
-            // The node renders the metrics of its limits, and tests/dashboard/run compares them with the page.
+            // The node renders the metrics of its limits, and the dashboard suite compares them with the page.
             line.starts_with("| `kuberaft_") && !line.starts_with("| `kuberaft_limit_")
                 || DESCRIPTIONS.iter().any(|(name, ..)| line.starts_with(&format!("| `{name}`")))
         };
