@@ -105,8 +105,11 @@ impl Rollout<'_> {
         }
         let is_trying = |name: &&String| {
             let has_template = self.view.pod(name).is_some_and(|facts| !facts.pod.is_terminating);
+            // A deleted pod stays while the quorum needs it, so it waits for the very pods that are down.
+            let stays = self.members.responds(name)
+                && !self.members.can_spare(name, |id| self.members.is_caught_up(id));
             // A pod that Kubernetes cannot end or create says nothing about the template.
-            has_template || (self.advice)(name).is_none()
+            has_template || !stays && (self.advice)(name).is_none()
         };
         self.view.wanted().iter().filter(is_trying).find_map(|name| self.absence(name))
     }

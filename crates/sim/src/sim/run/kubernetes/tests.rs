@@ -119,7 +119,8 @@ fn a_rollback_to_the_first_revision_repairs_two_replicas() {
 
 #[test]
 fn fixed_seeds_reach_their_wishes() {
-    for seed in 0..24 {
+    // In the last one, a deleted pod that the quorum needs must not hold up a corrected template.
+    for seed in (0..24).chain([9_201_971]) {
         assert_eq!(run_kubernetes(&plan(seed), false).0.failure, None, "seed {seed}");
     }
     assert_eq!(run_kubernetes(&plan(1), false).0.hash, run_kubernetes(&plan(1), true).0.hash);
