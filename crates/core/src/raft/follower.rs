@@ -59,7 +59,7 @@ impl Raft {
         }
         let election_deadline = self.node.draw_election_deadline(now);
         self.node.promise_no_vote(now);
-        self.node.note_leader(now, from, false);
+        self.node.note_leader(now, from, false, out);
         let following = self.following().expect("who has a leader follows it");
         following.follower.election_deadline = election_deadline;
         following.follower.leader_contact = Some(now);
@@ -120,7 +120,7 @@ impl Following<'_> {
             && self.node.proposals.queue_len() > 0
             && !self.refuse_if_unheard(now, out)
         {
-            let proposals = self.node.proposals.take_for_forwarding(self.node.settings.window_bytes);
+            let proposals = self.node.proposals.take_for_forwarding(to, self.node.settings.window_bytes);
             if !proposals.is_empty() {
                 out.push(Effect::Send { to, signal: Signal::Forward { proposals } });
             }

@@ -60,8 +60,8 @@ impl Raft {
             lease_given_up: false,
         };
         let was_asked = matches!(&self.role, Role::Candidate(candidate) if candidate.transfer);
-        self.node.note_leader(now, self.node.id, was_asked);
         self.change_role(Role::Leader(Box::new(leader)), "won the election", out);
+        self.node.note_leader(now, self.node.id, was_asked, out);
         out.push(Effect::Observe(Observation::ElectionWon { term: self.node.hard_state.term }));
         // Entries of earlier terms cannot be committed by counting, and what earlier leaders committed is not known. Both
         // are settled by an entry of the own term: once this no-op is committed, so is all before it (paper, 5.4.2 and 8).

@@ -300,14 +300,14 @@ impl Message {
 
 impl Node {
     /// Whether another node sent what only a leader sends: that of the message's term or, of answers, the last one known,
-    /// since questions go to no other. A late message of an earlier leader is no fault.
+    /// since questions go to no other. A late message of an earlier leader is no fault. A forwarded write knows whom it was sent to.
     pub(super) fn is_out_of_place(&self, from: NodeId, message: &Message) -> bool {
         let Message::Signal(signal) = message else { return false };
         match signal {
             Signal::TimeoutNow { term } | Signal::LostData { term, .. } => {
                 self.last_leader != Some((from, *term))
             }
-            Signal::Forwarded { .. } | Signal::ReadIndexAt { .. } | Signal::ReadIndexRefused { .. } => {
+            Signal::ReadIndexAt { .. } | Signal::ReadIndexRefused { .. } => {
                 self.last_leader.is_none_or(|(leader, _)| leader != from)
             }
             _ => false,

@@ -37,8 +37,8 @@ pub(super) struct Queued {
 enum ProposalStage {
     /// At this place of the queue.
     Queued(u64),
-    /// Sent to the leader; the command is kept in case the leader refuses it.
-    Forwarded(Bytes),
+    /// Sent to this leader; the command is kept in case the leader refuses it.
+    Forwarded(NodeId, Bytes),
     /// In a log at this position. The command of one that was forwarded is kept: the leader's word for the position is
     /// believed only if the entry there holds it.
     Appended(LogPosition, Option<Bytes>),
@@ -78,6 +78,9 @@ pub(super) struct Proposals {
     appended: BTreeMap<LogPosition, ProposalId>,
     /// Those of `waiting`, the first to expire first.
     deadlines: BTreeSet<(Instant, ProposalId)>,
+    /// Those of `waiting` that a former leader has not answered, and until when it may.
+    orphans: BTreeSet<ProposalId>,
+    orphans_deadline: Instant,
 }
 
 impl Proposals {
@@ -101,27 +104,28 @@ impl Proposals {
     /// Moves a write that waits on to its next stage; returns the one before.
     fn advance(&mut self, id: ProposalId, stage: ProposalStage) -> Option<ProposalStage> {
         let waiting = self.waiting.get_mut(&id)?;
-        if let ProposalStage::Forwarded(command) | ProposalStage::Appended(_, Some(command)) = &stage {
+        if let ProposalStage::Forwarded(_, command) | ProposalStage::Appended(_, Some(command)) = &stage {
             self.forwarded_bytes += command_bytes(command);
         }
-        if let ProposalStage::Forwarded(command) = &stage {
+        if let ProposalStage::Forwarded(_, command) = &stage {
             self.unanswered_bytes += command_bytes(command);
         }
         let before = std::mem::replace(&mut waiting.stage, stage);
-        self.leave(&before);
+        self.leave(id, &before);
         Some(before)
     }
 
-    fn leave(&mut self, stage: &ProposalStage) {
+    fn leave(&mut self, id: ProposalId, stage: &ProposalStage) {
         match stage {
             // Not there if it was taken out to be moved on.
             ProposalStage::Queued(place) => {
                 self.queue_bytes -=
                     self.queue.remove(place).map_or(0, |queued| command_bytes(&queued.command));
             }
-            ProposalStage::Forwarded(command) => {
+            ProposalStage::Forwarded(_, command) => {
                 self.forwarded_bytes -= command_bytes(command);
                 self.unanswered_bytes -= command_bytes(command);
+                self.orphans.remove(&id);
             }
             ProposalStage::Appended(position, command) => {
                 self.appended.remove(position);
@@ -155,12 +159,12 @@ impl Proposals {
 
     /// Takes queued writes of local clients, to forward them: until those that the leader has not answered reach
     /// `bytes_max`. What is on the stream to the leader delays the answers to its appends.
-    pub(super) fn take_for_forwarding(&mut self, bytes_max: usize) -> Vec<(ProposalId, Bytes)> {
+    pub(super) fn take_for_forwarding(&mut self, to: NodeId, bytes_max: usize) -> Vec<(ProposalId, Bytes)> {
         let mut taken = Vec::new();
         while self.unanswered_bytes < bytes_max
             && let Some(queued) = self.dequeue()
         {
-            if self.advance(queued.id, ProposalStage::Forwarded(queued.command.clone())).is_some() {
+            if self.advance(queued.id, ProposalStage::Forwarded(to, queued.command.clone())).is_some() {
                 taken.push((queued.id, queued.command));
             }
         }
@@ -185,7 +189,9 @@ impl Proposals {
     /// A local client's write is in the log (of this node or of the leader) at this position.
     pub(super) fn on_appended(&mut self, id: ProposalId, position: LogPosition) {
         let command = match self.waiting.get(&id) {
-            Some(PendingProposal { stage: ProposalStage::Forwarded(command), .. }) => Some(command.clone()),
+            Some(PendingProposal { stage: ProposalStage::Forwarded(_, command), .. }) => {
+                Some(command.clone())
+            }
             _ => None,
         };
         if self.advance(id, ProposalStage::Appended(position, command)).is_some() {
@@ -193,14 +199,15 @@ impl Proposals {
         }
     }
 
-    /// Whether the client of a forwarded write still waits.
-    pub(super) fn is_forwarded(&self, id: ProposalId) -> bool {
-        matches!(self.waiting.get(&id), Some(PendingProposal { stage: ProposalStage::Forwarded(_), .. }))
+    /// Whether a write that was forwarded to `leader` still waits for its answer.
+    fn is_forwarded(&self, id: ProposalId, leader: NodeId) -> bool {
+        matches!(self.waiting.get(&id), Some(PendingProposal { stage: ProposalStage::Forwarded(to, _), .. }) if *to == leader)
     }
 
     /// The leader refused a forwarded write before it appended it: it may be sent again.
     pub(super) fn requeue(&mut self, id: ProposalId) {
-        if let Some(PendingProposal { stage: ProposalStage::Forwarded(command), .. }) = self.waiting.get(&id)
+        if let Some(PendingProposal { stage: ProposalStage::Forwarded(_, command), .. }) =
+            self.waiting.get(&id)
         {
             let command = command.clone();
             let place = self.enqueue(Queued { origin: Origin::Local, id, command });
@@ -211,7 +218,7 @@ impl Proposals {
     /// Ends a write's wait.
     pub(super) fn finish(&mut self, id: ProposalId) {
         if let Some(PendingProposal { stage, deadline }) = self.waiting.remove(&id) {
-            self.leave(&stage);
+            self.leave(id, &stage);
             self.deadlines.remove(&(deadline, id));
         }
     }
@@ -219,7 +226,7 @@ impl Proposals {
     /// The writes that were sent to the leader and are not answered: whether it appended them is not known.
     pub(super) fn forwarded(&self) -> Vec<ProposalId> {
         let forwarded =
-            self.waiting.iter().filter(|(_, waiting)| matches!(waiting.stage, ProposalStage::Forwarded(_)));
+            self.waiting.iter().filter(|(_, waiting)| matches!(waiting.stage, ProposalStage::Forwarded(..)));
         forwarded.map(|(id, _)| *id).collect()
     }
 
@@ -265,7 +272,8 @@ impl Proposals {
 
     /// When the first of the waiting writes expires.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        let (first, _) = *self.deadlines.first()?;
+        Some(if self.orphans.is_empty() { first } else { first.min(self.orphans_deadline) })
     }
 
     /// Takes the writes whose deadline has come, with whether they may still be applied.
@@ -274,7 +282,7 @@ impl Proposals {
         while let Some((_, id)) = self.deadlines.first().copied().filter(|(deadline, _)| *deadline <= now) {
             let outcome = match self.waiting.get(&id).map(|waiting| &waiting.stage) {
                 Some(ProposalStage::Queued(_)) | None => WriteOutcome::NotApplied,
-                Some(ProposalStage::Forwarded(_) | ProposalStage::Appended(..)) => WriteOutcome::Unknown,
+                Some(ProposalStage::Forwarded(..) | ProposalStage::Appended(..)) => WriteOutcome::Unknown,
             };
             self.finish(id);
             expired.push((id, outcome));
@@ -282,16 +290,17 @@ impl Proposals {
         expired
     }
 
-    /// What the leader says of forwarded writes. Entries up to `handed` were handed to apply.
+    /// What `from` says of the writes that were forwarded to it. Entries up to `handed` were handed to apply.
     pub(super) fn on_forwarded(
         &mut self,
+        from: NodeId,
         answers: Vec<ForwardAnswer>,
         handed: LogIndex,
         rules: Rules,
         out: &mut Vec<Effect>,
     ) {
         for (id, answer) in answers {
-            if !self.is_forwarded(id) {
+            if !self.is_forwarded(id, from) {
                 continue;
             }
             match answer {
@@ -329,10 +338,17 @@ impl Proposals {
         }
     }
 
-    /// Another leader leads: whether the one before appended what was sent to it will not be told any more.
-    pub(super) fn give_up_all_forwarded(&mut self, rules: Rules, out: &mut Vec<Effect>) {
-        for id in self.forwarded() {
-            self.give_up_forwarded(id, Refusal::unknown(RefusalReason::LeadershipLost), rules, out);
+    /// Another leader leads. Only the one before can tell whether it appended what was sent to it, and has until `deadline`.
+    pub(super) fn orphan_forwarded(&mut self, deadline: Instant) {
+        self.orphans = self.forwarded().into_iter().collect();
+        self.orphans_deadline = deadline;
+    }
+
+    pub(super) fn expire_orphans(&mut self, now: Instant, rules: Rules, out: &mut Vec<Effect>) {
+        if self.orphans_deadline <= now {
+            for id in std::mem::take(&mut self.orphans) {
+                self.give_up_forwarded(id, Refusal::unknown(RefusalReason::LeadershipLost), rules, out);
+            }
         }
     }
 
@@ -439,7 +455,7 @@ mod tests {
         assert_eq!((proposals.queue_len(), proposals.kept_bytes()), (3, 25));
         assert_eq!(proposals.take_remote(), BTreeMap::from([(NodeId(2), vec![ProposalId(5)])]));
         let forwarded: Vec<ProposalId> =
-            proposals.take_for_forwarding(usize::MAX).into_iter().map(|(id, _)| id).collect();
+            proposals.take_for_forwarding(NodeId(1), usize::MAX).into_iter().map(|(id, _)| id).collect();
         assert_eq!(forwarded, [ProposalId(1), ProposalId(3)]);
         assert_eq!((proposals.queue_bytes(), proposals.kept_bytes()), (0, 20));
         proposals.requeue(ProposalId(3));
@@ -463,7 +479,7 @@ mod tests {
             ("another", Resolved { misplaced: vec![ProposalId(1)], ..Resolved::default() }),
         ] {
             proposals.add_local(write(1, 2_000));
-            proposals.take_for_forwarding(usize::MAX);
+            proposals.take_for_forwarding(NodeId(1), usize::MAX);
             proposals.on_appended(ProposalId(1), position);
             assert_eq!(proposals.resolve(&entry(command)), resolved);
             assert_eq!((proposals.len(), proposals.kept_bytes()), (0, 0));

@@ -197,7 +197,7 @@ impl Raft {
             return;
         }
         if matches!(self.role, Role::Leader(_)) {
-            self.node.note_leader(now, self.node.id, false);
+            self.node.note_leader(now, self.node.id, false, out);
             self.lead(now, out, |leading, out| leading.on_heartbeat_due(now, out));
         } else {
             self.on_election_timeout(now, out);
@@ -211,6 +211,7 @@ impl Raft {
             _ if self.leader().is_none() => RefusalReason::NoLeader,
             _ => RefusalReason::Timeout,
         };
+        self.node.proposals.expire_orphans(now, self.node.settings.rules, out);
         for (id, outcome) in self.node.proposals.take_expired(now) {
             out.push(Effect::ProposalFailed { id, refusal: Refusal { reason, outcome } });
         }
@@ -287,7 +288,11 @@ impl Raft {
             Message::Signal(Signal::Forwarded { answers }) => {
                 self.note_response(from);
                 let (handed, rules) = (self.node.log.handed(), self.node.settings.rules);
-                self.node.proposals.on_forwarded(answers, handed, rules, out);
+                self.node.proposals.on_forwarded(from, answers, handed, rules, out);
+                // What a former leader has refused goes to its successor. The same member would only refuse it again.
+                if self.leader() != Some(from) {
+                    self.move_proposals(now, out);
+                }
             }
             Message::Signal(Signal::ReadIndex { id }) => self.on_read_index(now, from, id, out),
             Message::Signal(Signal::ReadIndexAt { id, term, index }) => {
@@ -444,15 +449,11 @@ impl Raft {
         }
         out.push(Effect::Observe(Observation::LeaderChanged { leader, term }));
         if let Some(leader) = leader {
+            self.node.last_leader = Some((leader, term));
             self.node.on_leader_known(leader, out);
         }
         for (to, id) in self.node.reads.reset() {
             out.push(Effect::Send { to, signal: Signal::ReadIndexRefused { id } });
-        }
-        if let Some(leader) = leader
-            && self.node.last_leader.replace((leader, term)) != Some((leader, term))
-        {
-            self.node.proposals.give_up_all_forwarded(self.node.settings.rules, out);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! How the current leader came to lead, as this node saw it. No decision depends on it.
+//! How the current leader came to lead, as this node saw it.
 
 use std::time::Duration;
 
-use super::Raft;
 use super::node::Node;
+use super::{Effect, Raft};
 use crate::types::{Instant, NodeId, Term};
 
 /// Why there was an election.
@@ -65,8 +65,14 @@ impl LeaderHistory {
 
 impl Node {
     /// Notes a sign of life of the current term's leader, which may be this node.
-    pub(super) fn note_leader(&mut self, now: Instant, leader: NodeId, was_asked: bool) {
-        let term = self.hard_state.term;
+    pub(super) fn note_leader(
+        &mut self,
+        now: Instant,
+        leader: NodeId,
+        was_asked: bool,
+        out: &mut Vec<Effect>,
+    ) {
+        let (term, timeout) = (self.hard_state.term, self.election_timeout());
         let history = &mut self.leaders;
         if history.latest.is_none_or(|latest| latest.term < term) {
             let previous = history.latest.map(|latest| (latest.leader, now.since(history.heard)));
@@ -77,6 +83,13 @@ impl Node {
                 Some(_) => ElectionCause::Timeout,
             };
             history.latest = Some(Succession { term, leader, at: now, cause, previous });
+            // After a hand-over, the former leader is alive, and returns the writes that it held back. Its successor can be quicker.
+            self.proposals.orphan_forwarded(if history.has_refused {
+                now
+            } else {
+                history.heard.after(timeout)
+            });
+            self.proposals.expire_orphans(now, self.settings.rules, out);
         }
         history.heard = now;
         history.has_refused = false;
