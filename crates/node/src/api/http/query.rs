@@ -101,7 +101,7 @@ impl Parameters {
                         |error| Problem::bad_request(format!("`lease` is not a valid lease id: {error}"));
                     parameters.lease = Some(value.parse().map_err(wrong)?);
                 }
-                "ttl" | "min_ttl" => parameters.ttl_seconds = Some(parse_ttl(&value)?),
+                "ttl" | "min_ttl" => parameters.ttl_seconds = Some(parse_ttl(&name, &value)?),
                 "since" => parameters.since = Some(Revision(parse_positive("since", &value)?)),
                 "time" => parameters.time = Some(parse_time(&value)?),
                 "keys_only" => parameters.keys_only = parse_flag("keys_only", &value)?,
@@ -167,9 +167,12 @@ fn parse_time(value: &str) -> Result<WallTime, Problem> {
     parse_rfc3339(value).ok_or_else(wrong)
 }
 
-fn parse_ttl(value: &str) -> Result<u64, Problem> {
-    let wrong =
-        || Problem::bad_request("`ttl` must be a whole number of seconds such as `30`, `30s` or `5m`");
+fn parse_ttl(name: &str, value: &str) -> Result<u64, Problem> {
+    let wrong = || {
+        Problem::bad_request(format!(
+            "`{name}` must be a whole number of seconds such as `30`, `30s` or `5m`"
+        ))
+    };
     input::seconds(value).ok_or_else(wrong)
 }
 
