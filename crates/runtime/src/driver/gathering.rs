@@ -9,11 +9,12 @@
 //! never end, and a light tenant's write would wait here, where it cannot overtake.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crossbeam_channel::TrySendError;
 
 use super::core_thread::CoreSender;
+use super::doorbell::Doorbell;
 use super::messages::{Callers, Request};
 use crate::metrics::{IntCounter, Metered, Metrics, MutexMeter};
 use crate::raft::{Refusal, RefusalReason};
@@ -32,6 +33,7 @@ pub(super) struct Gathering {
     /// Each caller holds a clone until it has its response.
     in_flight: Arc<()>,
     alone_in_a_row: AtomicUsize,
+    pub(super) doorbell: OnceLock<Doorbell>,
     /// Counts the writes for which the core's queue had no room.
     overloaded: IntCounter,
 }
@@ -45,6 +47,7 @@ impl Gathering {
             meter: MutexMeter::new(metrics, "batcher"),
             in_flight: Arc::default(),
             alone_in_a_row: 0.into(),
+            doorbell: OnceLock::new(),
             overloaded,
         }
     }
@@ -68,6 +71,14 @@ impl Gathering {
             tokio::spawn(Arc::clone(self).gather());
         }
         in_flight
+    }
+
+    /// Awaits the response to the request that was just added.
+    pub(super) async fn wait_for<F: Future + Unpin>(&self, response: F) -> F::Output {
+        match self.doorbell.get().filter(|_| self.alone_in_a_row.load(Ordering::Relaxed) > ALONE_MIN) {
+            Some(doorbell) => doorbell.wait_for(response).await,
+            None => response.await,
+        }
     }
 
     async fn gather(self: Arc<Self>) {

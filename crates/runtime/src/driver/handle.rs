@@ -172,7 +172,7 @@ impl Handle {
     pub async fn read_barrier(&self, timeout: Duration) -> Result<(), Refusal> {
         let (reply, answer) = oneshot::channel();
         let _in_flight = self.gathering.add(Request::Read { timeout, reply });
-        await_answer(answer, timeout).await
+        await_answer(self.gathering.wait_for(answer), timeout).await
     }
 
     /// Changes the members; refused unless this node leads. `expected` is the index of the configuration that must be
@@ -329,7 +329,7 @@ impl Handle {
 }
 
 async fn await_answer<T>(
-    answer: oneshot::Receiver<Result<T, Refusal>>,
+    answer: impl Future<Output = Result<Result<T, Refusal>, oneshot::error::RecvError>>,
     timeout: Duration,
 ) -> Result<T, Refusal> {
     match tokio::time::timeout(timeout + GRACE, answer).await {

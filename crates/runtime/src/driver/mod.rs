@@ -19,6 +19,7 @@ mod apply_thread;
 mod checkpoint;
 mod clock;
 mod core_thread;
+mod doorbell;
 mod events;
 mod gathering;
 mod handle;

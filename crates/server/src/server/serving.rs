@@ -16,7 +16,7 @@ use super::listening::Listening;
 use super::repair::RepairCause;
 use super::signals::Signals;
 use super::supervising::{Dismissal, Halted, Supervision};
-use crate::driver::internal::replica_facts;
+use crate::driver::internal::{InternalHandle, replica_facts};
 use crate::driver::{self, Handle, ReplicaFailure, RunningReplica};
 use crate::kv::internal::ApplyHold;
 use crate::service::internal::oversight;
@@ -53,6 +53,7 @@ impl Serving {
         mut running: RunningReplica,
         signals: &mut Signals,
     ) -> Result<Draining, ServerError> {
+        self.handle.install_doorbell();
         let Listening { config, tasks, .. } = &self.joined.listening;
         let departure = tokio::select! {
             Ok(()) = self.refused.changed() => return Err(super::seeding::has_own_data(config)),

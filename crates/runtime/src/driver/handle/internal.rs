@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 
 use super::{GRACE, Handle, Refusal, ReplicaStatus, RoleName, Save, WriteSource, await_answer};
 use crate::driver::clock;
+use crate::driver::doorbell::Doorbell;
 use crate::driver::messages::{ApplyPayer, Request, WriteReply};
 use crate::driver::repair_thread::locked;
 use crate::kv;
@@ -70,6 +71,9 @@ pub trait InternalHandle {
     /// Returns whether only writes that free space are taken, because this node's disk is low, or those of a leader's followers.
     fn rejects_growth(&self) -> bool;
 
+    /// Lets a lone request on the current runtime wake only one of its workers. That runtime must have I/O enabled.
+    fn install_doorbell(&self);
+
     /// Brings the metrics of the cache up to date.
     fn measure_values(&self, metrics: &Metrics);
 }
@@ -86,7 +90,16 @@ impl InternalHandle for Handle {
         let mut reply = WriteReply::new(source, sender);
         reply.payer = payer;
         let _in_flight = self.gathering.add(Request::Write { command, timeout, reply });
-        await_answer(answer, timeout).await.map(|(answer, _receipt)| answer)
+        await_answer(self.gathering.wait_for(answer), timeout).await.map(|(answer, _receipt)| answer)
+    }
+
+    fn install_doorbell(&self) {
+        // Without one, responses only take a little longer.
+        if tokio::runtime::Handle::current().metrics().num_workers() > 1
+            && let Ok(doorbell) = Doorbell::new()
+        {
+            let _ = self.gathering.doorbell.set(doorbell);
+        }
     }
 
     fn contact_leader(&self) {
