@@ -28,6 +28,7 @@ def pytest_addoption(parser):
     add("--previous", type=release, metavar="PROGRAM",
         help="lifecycle: the release on which every third seed begins; sickness: one without vitals, for mixed_versions")
     add("--other", type=release, metavar="PROGRAM", help="sickness: test this release; KUBERAFT only starts its nodes")
+    add("--worker-threads", type=positive, metavar="N", help="sickness: the members' I/O threads, as on a larger machine")
     add("--stride", type=positive, default=1, metavar="N", help="damage: in killed/*, try only every Nth flush")
     add("--loads", default="*", metavar="PATTERN,…", help="tenants: the loads of all_loads_at_once, as RESOURCE[/LOAD]")
     add("--keep", action="store_true", help="lifecycle: keep the logs of sequences that pass, too; e2e: keep the namespace")

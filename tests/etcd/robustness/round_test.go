@@ -32,6 +32,7 @@ var (
 	plantAll = flag.Bool("plant-all", false, "try every falsification, not just one")
 	kuberaft = flag.String("kuberaft", "", "the program that reads the logs; empty if the server is etcd")
 	follow   = flag.String("follow", "", "an etcd program; the cluster follows three of them, and is promoted")
+	threads  = flag.String("threads", "", "the members' --worker-threads")
 )
 
 func TestMain(m *testing.M) {
@@ -163,6 +164,9 @@ func (r *round) start(fault fault, rate traffic.KeyValue) traffic.Profile {
 		// kuberaft ignores --snapshot-count: its checkpoints come by the clock.
 		e2e.WithEnvVars(map[string]string{"KUBERAFT_CHECKPOINT_INTERVAL": checkpoints, "KUBERAFT_LEASE_READS": fmt.Sprint(leaseReads)}))
 	config.EnvVars["KUBERAFT_VALUE_MEMORY"] = valueMemory
+	if *threads != "" {
+		config.EnvVars["KUBERAFT_WORKER_THREADS"] = *threads
+	}
 	if r.migration != nil {
 		r.migration.startSource(r)
 		config.EnvVars["KUBERAFT_FOLLOW"] = strings.Join(r.migration.source.EndpointsGRPC(), ",")

@@ -11,5 +11,7 @@ def t(request, program, patience_s):
     options = request.config.option
     with contextlib.ExitStack() as cleanup:
         trial = Trial(program, options.other, options.previous, patience_s, cleanup)
+        if options.worker_threads:
+            trial.settings["--worker-threads"] = str(options.worker_threads)
         request.node.logs = trial.logs
         yield trial

@@ -76,11 +76,12 @@ class Trial:
     disks: Disks = field(init=False)
     network: Network = field(init=False)
     log_paths: list[Path] = field(default_factory=list)
+    settings: dict[str, str] = field(default_factory=SETTINGS.copy)
 
     def start(self, *flags: str, count: int = 3, disks: bool = False, network: bool = False,
               release: Path | None = None) -> list[int]:
         """Starts the cluster, ready for those kinds of faults, and returns `by_role`. Flags have the form `--name=value`."""
-        settings = SETTINGS | dict(flag.split("=") for flag in flags)
+        settings = self.settings | dict(flag.split("=") for flag in flags)
         self.cluster = Kuberaft(self.program, map("=".join, settings.items()), release or self.other, count=count)
         if disks:
             self.disks = self.cleanup.enter_context(faulty_disks(self.cluster))
