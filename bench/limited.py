@@ -100,6 +100,9 @@ class OnVolumes(Etcd):
             (self.folder / f"{i}.data").symlink_to(disk.mount / "data")
         super().start()
 
+    def wipe(self, i: int) -> None:
+        empty(self.disks[i])
+
 
 @contextlib.contextmanager
 def pods() -> Iterator[tuple[Path, float]]:

@@ -228,6 +228,20 @@ class Etcd(System):
         self.peers.append(peer)
         self.start_node(len(self.peers) - 1)
 
+    def wipe(self, i: int) -> None:
+        shutil.rmtree(self.folder / f"{i}.data")
+
+    def replace_follower(self, i: int, timeout_s: float) -> None:
+        """Replaces it by an empty member, as etcd's operators do, and returns when that votes."""
+        leader, old = self.leader(), call(self.clients[i], "maintenance/status")["header"]["member_id"]
+        self.kill_node(i)
+        call(leader, "cluster/member/remove", ID=old)
+        self.wipe(i)
+        new = call(leader, "cluster/member/add", peerURLs=[f"http://{self.peers[i]}"], isLearner=True)["member"]["ID"]
+        self.start_node(i)
+        until("the new member is promoted", lambda: call(leader, "cluster/member/promote", ID=new), timeout_s,
+              pause_s=1, retry=(OSError,), check=self.check)  # fmt: skip
+
 
 class KuberaftAsEtcd(Etcd):
     name = "kuberaft"
