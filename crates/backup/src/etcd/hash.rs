@@ -5,8 +5,8 @@ use crc32c::crc32c_append;
 
 use super::export::hash_row;
 use super::schema::{KEY_BUCKET, revision_key};
-use crate::kv::internal::empty_rows;
-use crate::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
+use crate::kv::internal::{compacted_rows_at, empty_rows};
+use crate::kv::{Keys, RangeRequest, RevisionError, RowChange, View};
 use crate::types::Revision;
 
 /// The hash of all rows up to the revision `at`, by revision, as etcd computes it (`server/storage/mvcc/hash.go`). Of what the
@@ -16,8 +16,7 @@ use crate::types::Revision;
 /// The revision is compacted, or yet to come.
 pub fn etcd_hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
     let compacted = view.compact_revision();
-    let rows =
-        |at| view.range(&RangeRequest { at, ..RangeRequest::new(Keys::prefix(b"")) }).map(|found| found.rows);
+    let all_keys = RangeRequest { at, count_only: true, ..RangeRequest::new(Keys::prefix(b"")) };
     // To etcd, the empty rows are versions of one key that is never deleted. So a compaction leaves only the last.
     let mut empty: Vec<Revision> =
         empty_rows(view.access()).iter().copied().filter(|row| *row <= at).collect();
@@ -25,19 +24,17 @@ pub fn etcd_hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
     empty.retain(|row| *row > compacted || Some(*row) == last);
     let mut base = Vec::new();
     if compacted > Revision(0) {
-        base = rows(at)?;
-        if base.is_empty() && empty.is_empty() {
-            base = rows(compacted)?;
+        base = compacted_rows_at(view, at)?;
+        if base.is_empty() && empty.is_empty() && view.range(&all_keys)?.count == 0 {
+            base = compacted_rows_at(view, compacted)?;
         }
-        base.retain(|row| row.mod_revision() <= compacted);
-        base.sort_unstable_by_key(Row::revision);
     }
     let later =
         view.changes(compacted.next())?.map(RowChange::row).take_while(|row| row.mod_revision() <= at);
     let hash_empty = |hash, revision| crc32c_append(hash, &revision_key(revision, 0));
     let mut empty = empty.into_iter().peekable();
     let mut hash = crc32c_append(0, KEY_BUCKET);
-    for row in base.iter().chain(later) {
+    for row in base.into_iter().chain(later) {
         while let Some(earlier) = empty.next_if(|empty| *empty < row.mod_revision()) {
             hash = hash_empty(hash, earlier);
         }

@@ -434,6 +434,24 @@ fn forget(keys: &mut Tree<Row>, row: &Row) {
     }
 }
 
+/// Returns the rows of revision `at` that are no newer than the compact revision, by revision.
+///
+/// It takes one pass over the keys and one over the changes after `at`. A range at an earlier revision would instead search the
+/// history for each key, which takes many times as long in a large store.
+///
+/// # Errors
+/// The revision is compacted, or yet to come.
+pub fn compacted_rows_at(view: &View, at: Revision) -> Result<Vec<&Row>, RevisionError> {
+    view.check_revision(at)?;
+    // Such a row is either still there, or a change after `at` has replaced it.
+    let present = view.keys.iter().filter(|row| !row.is_deletion());
+    let replaced = view.changes_since(at.next()).filter_map(RowChange::previous);
+    let compacted = view.compact_revision();
+    let mut rows: Vec<&Row> = present.chain(replaced).filter(|row| row.mod_revision() <= compacted).collect();
+    rows.sort_by_cached_key(|row| row.revision());
+    Ok(rows)
+}
+
 #[cfg(test)]
 impl View {
     /// How many keys and changes take memory.

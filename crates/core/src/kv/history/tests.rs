@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::kv::{Action, Condition, RevisionError, StateRecord, Store, Txn, TxnError};
+use crate::kv::internal::compacted_rows_at;
+use crate::kv::{Action, Condition, Keys, RangeRequest, RevisionError, StateRecord, Store, Txn, TxnError};
 use crate::types::{LogIndex, LogTime};
 
 fn apply(store: &mut Store, action: impl Into<Action>) -> Result<Revision, TxnError> {
@@ -137,4 +138,28 @@ fn an_old_revision_of_a_hot_key_is_found_without_a_walk_over_all_changes_since()
     apply(&mut store, Action::Compact(Revision(4999))).unwrap();
     while store.sweep() {}
     assert!(store.now.history().landmarks.sum() <= CHANGES_MAX);
+}
+
+#[test]
+fn the_compacted_rows_of_a_revision_are_those_that_a_range_finds() {
+    let mut store = Store::default();
+    for step in 0..300_u64 {
+        // Squares leave some keys alone for long, and come back to others at once.
+        let key = (step * step % 101).to_string();
+        let mut txn = if step % 5 == 0 { delete(&key) } else { put(&key, "value") };
+        txn.success.extend(put(&format!("second/{}", step % 70), "value").success);
+        apply(&mut store, txn).unwrap();
+    }
+    for compacted in [40, 150, 290, store.revision().0].map(Revision) {
+        apply(&mut store, Action::Compact(compacted)).unwrap();
+        for at in (compacted.0..=store.revision().0).map(Revision) {
+            let request = RangeRequest { at, ..RangeRequest::new(Keys::prefix(b"")) };
+            let mut wanted = store.range(&request).unwrap().rows;
+            wanted.retain(|row| row.mod_revision() <= compacted);
+            wanted.sort_by_key(Row::revision);
+            assert_eq!(compacted_rows_at(&store, at).unwrap(), Vec::from_iter(&wanted), "at {at}");
+            store.sweep();
+        }
+        assert_eq!(compacted_rows_at(&store, compacted.prev()), Err(RevisionError::Compacted));
+    }
 }
