@@ -37,7 +37,7 @@ pub mod internal {
     pub use crate::calendar::{parse_rfc3339, rfc3339, stamp, utc};
     pub use crate::etcd::export::write_etcd_snapshot;
     pub use crate::etcd::file_hash::hash_of_snapshot;
-    pub use crate::etcd::hash::etcd_hash;
+    pub use crate::etcd::hash::{etcd_compaction_hash, etcd_hash};
     pub use crate::etcd::import::{EtcdSnapshot, EtcdTrust};
     pub use crate::etcd::messages::{authpb, key_value, leasepb, mvccpb, permission_message, signed};
     pub use crate::etcd::schema::{KEY_BUCKET, extras};

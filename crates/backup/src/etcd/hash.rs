@@ -6,7 +6,7 @@ use crc32c::crc32c_append;
 use super::export::hash_row;
 use super::schema::{KEY_BUCKET, revision_key};
 use crate::kv::internal::{compacted_rows_at, empty_rows};
-use crate::kv::{Keys, RangeRequest, RevisionError, RowChange, View};
+use crate::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
 use crate::types::Revision;
 
 /// The hash of all rows up to the revision `at`, by revision, as etcd computes it (`server/storage/mvcc/hash.go`). Of what the
@@ -15,6 +15,20 @@ use crate::types::Revision;
 /// # Errors
 /// The revision is compacted, or yet to come.
 pub fn etcd_hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
+    hash_through(view, at, false)
+}
+
+/// Returns the hash that etcd computes while it compacts to `at`. Unlike in [`etcd_hash`], a deletion at `at` counts as a key,
+/// because the compaction keeps it.
+///
+/// # Errors
+/// The revision is compacted, or yet to come.
+pub fn etcd_compaction_hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
+    let mut rows = view.changes(at)?.map(RowChange::row).take_while(|row| row.mod_revision() == at);
+    hash_through(view, at, rows.any(Row::is_deletion))
+}
+
+fn hash_through(view: &View, at: Revision, keeps_deletion: bool) -> Result<u32, RevisionError> {
     let compacted = view.compact_revision();
     let all_keys = RangeRequest { at, count_only: true, ..RangeRequest::new(Keys::prefix(b"")) };
     // To etcd, the empty rows are versions of one key that is never deleted. So a compaction leaves only the last.
@@ -25,7 +39,7 @@ pub fn etcd_hash(view: &View, at: Revision) -> Result<u32, RevisionError> {
     let mut base = Vec::new();
     if compacted > Revision(0) {
         base = compacted_rows_at(view, at)?;
-        if base.is_empty() && empty.is_empty() && view.range(&all_keys)?.count == 0 {
+        if base.is_empty() && empty.is_empty() && !keeps_deletion && view.range(&all_keys)?.count == 0 {
             base = compacted_rows_at(view, compacted)?;
         }
     }

@@ -2,11 +2,13 @@
 
 use std::io::Read as _;
 
+use super::hash::{etcd_compaction_hash, etcd_hash};
 use super::import::EtcdSnapshot;
-use crate::kv::{Keys, RangeRequest, Row};
+use crate::kv::internal::StateMachine;
+use crate::kv::{Action, Condition, Keys, RangeRequest, Row, Store, Txn};
 use crate::replica::snapshot::file::SnapshotReader;
 use crate::restore::error::RestoreError;
-use crate::types::Revision;
+use crate::types::{LogIndex, LogTime, Revision};
 
 /// What `etcdctl snapshot save` wrote of an etcd 3.7.3 with leases, deletions and a compaction.
 const SAVED: &[u8] = include_bytes!("saved.db");
@@ -54,4 +56,19 @@ fn a_damaged_file_is_an_error_and_never_more() {
         assert!(open(&SAVED[..end], false).is_err(), "{end} bytes");
         let _ = open(&SAVED[..end], true);
     }
+}
+
+#[test]
+fn a_compaction_to_the_deletion_of_the_last_key_has_the_hash_of_etcd() {
+    let mut store = Store::default();
+    for action in [
+        Txn::put("a".into(), "v".into(), Condition::Always).into(),
+        Action::Compact(Revision(2)),
+        Txn::delete("a".into(), Condition::Always).into(),
+    ] {
+        store.execute_command(LogIndex(1), LogTime(0), action.into(), &mut Vec::new()).unwrap();
+    }
+    // What etcd 3.7.3 returns for revision 3, before and after it compacts to it.
+    assert_eq!(etcd_hash(&store, Revision(3)), Ok(40_785_394));
+    assert_eq!(etcd_compaction_hash(&store, Revision(3)), Ok(3_681_333_679));
 }
