@@ -28,7 +28,10 @@ RUN --mount=type=cache,id=kuberaft-crates,target=/usr/local/cargo/registry,shari
     && find /out -exec touch --no-dereference --date="@${SOURCE_DATE_EPOCH}" {} +
 
 FROM ${RUNTIME_IMAGE}
-COPY --from=build /out/ /
+# A release replaces the stage above with a folder that has a program for each processor.
+ARG PREBUILT
+ARG TARGETARCH
+COPY --from=build /out${PREBUILT:+/$TARGETARCH}/ /
 ARG RUNTIME_IMAGE
 ARG VERSION=unknown
 ARG REVISION=unknown

@@ -64,24 +64,25 @@ jobs:
           if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi
           AUDITABLE=$(sed -n 's/^auditable=//p' scripts/build-for)
           export AUDITABLE
+          rustup component add llvm-tools
           docker run --rm --volume "$PWD:/src" --workdir /src --volume "$(rustc --print sysroot):/opt/rust:ro" \
             --env AUDITABLE --env KUBERAFT_REVISION --env JEMALLOC_SYS_WITH_LG_PAGE almalinux:9 bash -ec '
               dnf install --assumeyes diffutils findutils gcc make
               PATH=/opt/rust/bin:$PATH
               cargo install --debug --locked --root /usr/local "$AUDITABLE"
-              cargo auditable build --locked --profile dist --package kuberaft --bin kuberaft'
+              scripts/pgo cargo auditable'
       - name: The program starts on Debian 12 and RHEL 9
         run: |
-          scripts/check-glibc 2.34 target/dist/kuberaft
+          scripts/check-glibc 2.34 target/pgo/dist/kuberaft
           for image in debian:12-slim almalinux:9; do
-            docker run --rm --volume "$PWD/target/dist/kuberaft:/kuberaft:ro" "$image" /kuberaft --version
+            docker run --rm --volume "$PWD/target/pgo/dist/kuberaft:/kuberaft:ro" "$image" /kuberaft --version
           done
       - name: Pack the program with its manual pages and its completions
         env:
           NAME: kuberaft-${{ needs.version.outputs.version }}-linux-${{ matrix.arch }}
         run: |
           mkdir -p "$NAME/man" "$NAME/completions"
-          install --strip target/dist/kuberaft "$NAME/kuberaft"
+          install --strip target/pgo/dist/kuberaft "$NAME/kuberaft"
           # Scanners read the list of crates from this section.
           objdump --section-headers --section=.dep-v0 "$NAME/kuberaft"
           ln -s kuberaft "$NAME/kubectl-kuberaft"
@@ -95,7 +96,7 @@ jobs:
           path: "*.tar.gz"
 
   image:
-    needs: [version, test, image-and-upgrades]
+    needs: [version, programs]
     runs-on: ubuntu-24.04
     permissions:
       contents: read
@@ -103,7 +104,20 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-      - uses: ./.github/actions/rust
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: program-*
+          merge-multiple: true
+      # Profile-guided optimization has to run the program, which a cross-compiling Dockerfile cannot.
+      - name: Put the programs in place of the Dockerfile's build
+        run: |
+          for arch in amd64 arm64; do
+            bin=programs/out/$arch/usr/local/bin
+            mkdir -p "$bin"
+            tar --extract --file kuberaft-*-linux-"$arch".tar.gz --directory "$bin" --strip-components=1 \
+              --wildcards --no-wildcards-match-slash '*/kuberaft'
+            ln -s kuberaft "$bin/etcd"
+          done
       - uses: docker/setup-buildx-action@37fe631027851001ddb9b187196cc803df7f5f0e # v4.3.0
       - uses: docker/login-action@4907a6ddec9925e35a0a9e82d7399ccc52663121 # v4.1.0
         with:
@@ -118,8 +132,9 @@ jobs:
           sbom: true
           provenance: mode=max
           tags: ${{ env.IMAGE }}:${{ needs.version.outputs.version }}
+          build-contexts: build=programs
           build-args: |
-            RUST_IMAGE=docker.io/library/rust:${{ env.RUSTUP_TOOLCHAIN }}-slim-bookworm
+            PREBUILT=true
             VERSION=${{ needs.version.outputs.version }}
             REVISION=${{ github.sha }}
       - uses: sigstore/cosign-installer@6f9f17788090df1f26f669e9d70d6ae9567deba6 # v4.1.2
