@@ -1,17 +1,22 @@
-"""What only benchmarks share: the release build, the load, statistics, the command line and the pages."""
+"""What only benchmarks share: the build, the load, statistics, the command line and the pages."""
 
 import argparse
+import contextlib
 import json
 import os
 import re
+import shutil
 import statistics
 import subprocess
 import sys
+import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from harness import ROOT, Failed
 from harness.commands import find_program, output, positive
 from harness.process import script
+from memory import evict
 
 
 def progress(text):
@@ -38,13 +43,10 @@ def checked_report(text):
 # --- binaries -----------------------------------------------------------------------------------
 
 
-def build_kuberaft():
+def build_kuberaft(profile: str = "dist") -> Path:
+    """Returns $KUBERAFT, or else the build that users run."""
     if os.environ.get("KUBERAFT"):
         return find_program()
-    return build_profile("release")
-
-
-def build_profile(profile: str) -> Path:
     progress(f"building kuberaft ({profile})")
     command = ["cargo", "build", f"--profile={profile}", "--locked", "--message-format=json-render-diagnostics"]
     try:
@@ -58,11 +60,26 @@ def build_profile(profile: str) -> Path:
     raise Failed("cargo built no binary called kuberaft")
 
 
+@contextlib.contextmanager
+def fresh_copy(program: str | Path, parent: str) -> Iterator[Path]:
+    """Gives a copy that nothing else runs, and that is not in the page cache.
+
+    How a file came into that cache decides how it is mapped. Two identical programs can differ by a tenth in resident memory.
+    """
+    with tempfile.TemporaryDirectory(prefix="kuberaft-program-", dir=parent) as folder:
+        copy = Path(shutil.copy(shutil.which(program) or program, folder))
+        evict(folder)
+        yield copy
+
+
 def version(binary):
     """What the binary says its version is: `etcd Version: 3.7.3`, `kuberaft 0.1.0`."""
     if not (found := re.match(r"(?:etcd Version:|kuberaft) (\S+)", output(binary, "--version"))):
         raise Failed(f"{binary} does not tell its version")
-    return found[1]
+    # The program does not know its profile, but Cargo names the folder after it.
+    profile = Path(binary).parent.name
+    guided = " of `scripts/pgo`" if Path(binary).parent.parent.name == "pgo" else ""
+    return f"{found[1]} (`{profile}` build{guided})" if profile in ("dist", "release", "debug") else found[1]
 
 
 def cpu_model():
@@ -86,7 +103,10 @@ def file_system(folder):
 def alternating(rounds, sides):
     """Each side once in each round. The first one meets the machine in another state, so they take turns."""
     for number in range(rounds):
-        yield from sides if number % 2 == 0 else sides[::-1]
+        for side in sides if number % 2 == 0 else sides[::-1]:
+            # Otherwise it pays for what a build or the side before has written or deleted.
+            os.sync()
+            yield side
 
 
 def spread(ratios):
