@@ -46,6 +46,9 @@ def row(page: str, beginning: str) -> list[str]:
 
 
 def figures() -> str:
+    # The README says that all are of one build.
+    for page in ("everyday.md", "etcd.md"):
+        find(r"\(`dist` build\)", f"docs/measured/{page}")
     compared = "docs/measured/etcd.md"
     columns = [name.lower() for name in row("etcd.md", r"load \| clients")]
     version = find(r"etcd (\d+\.\d+\.\d+)", compared)[1]
@@ -61,18 +64,6 @@ def figures() -> str:
         ours = dict(zip(columns, cells(line), strict=True))
         ratio = ours["ratio"].split()[0].replace("inconclusive", "A tie, within the noise")
         lines.append(f"| {name} | {ours['per second']} | {ratio} |")
-
-    limits = find(r"limits to (\d+ MiB/s) and ([\d,]+) requests", "docs/measured/volumes.md")
-    lines += ["", f"| Writes on volumes of {limits[1]} and {limits[2]} IOPS, 64 clients | Per second | Ratio to etcd {version} |",
-              "| --- | ---: | ---: |"]  # fmt: skip
-    for name in ["Pods of 8 to 19 KB", "16 KB of random bytes", "128 random bytes"]:
-        found = row("volumes.md", rf"{name} \| Writes per second")
-        lines.append(f"| {name} | {found[2]} | {found[4].split()[0]} |")
-
-    size = find(r"with ([\d,]+ MiB) of", "docs/measured/restart.md")[1]
-    lines += ["", f"| One node with {size} of large values | kuberaft | etcd |", "| --- | ---: | ---: |"]
-    for beginning in ["First read after a restart", "(peak )?resident memory"]:
-        lines.append(f"| {' | '.join(row('restart.md', beginning)[:3])} |")
     return "\n".join(lines)
 
 
