@@ -51,7 +51,11 @@ describe('keys', () => {
     await edit(page, 'leased', (keyboard) => keyboard.type('b'));
     assert.equal(await lease(), granted);
     await button(page, 'Edit').click();
+    await page.getByLabel('New value').focus();
     await fetch(`${url}/v1/leases/${granted}`, { method: 'DELETE' });
+    // The editor moves up when the value goes, and a click in that moment would miss its button.
+    await page.getByText('This key does not exist.').waitFor();
+    assert.equal(await page.evaluate(() => document.activeElement.id), 'draft');
     for (const refusal of ['someone else has changed', 'has expired with its lease']) {
       await button(page, 'Save').click();
       await page.getByText(refusal).waitFor();

@@ -82,7 +82,8 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
       )}
       {shown && <ValueView bytes={shown.bytes} />}
       {error.value && <p role="alert" class="bad">{error.value}</p>}
-      {begun?.kind === 'edit' && <Editor existing={{ key: name, value: begun.value }} onSaved={saved} onCancel={cancel} />}
+      {/* Without a key, Preact mounts it anew when the message replaces the value, and it loses its focus and its last refusal. */}
+      {begun?.kind === 'edit' && <Editor key="editor" existing={{ key: name, value: begun.value }} onSaved={saved} onCancel={cancel} />}
       {begun?.kind === 'delete' && (
         <p class="chips">Delete this key? <button type="button" class="danger" onClick={() => remove(begun.value)}>Yes, delete</button> <button type="button" onClick={cancel}>Cancel</button></p>
       )}

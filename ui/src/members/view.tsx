@@ -71,7 +71,8 @@ export function MembersView() {
       {!mayChange && identity.value.enabled && <p class="soft">Only users with the role <code>root</code> can change members.</p>}
       {mayChange === false && !identity.value.enabled && <p class="soft">To change members, open the client port as an administrator, or from the node’s own machine (for example through a port-forward).</p>}
       {mayChange && obstacle && <p class="soft">{`Members cannot be changed while ${obstacle}.`}</p>}
-      {mayChange && <AddMember isDisabled={obstacle !== null} onAsk={(action) => { asked.value = action; }} />}
+      {/* The key keeps what is typed there while the notes above come and go. */}
+      {mayChange && <AddMember key="add" isDisabled={obstacle !== null} onAsk={(action) => { asked.value = action; }} />}
       {asked.value && <Confirm key={asked.value.question} action={asked.value} onDone={(text) => { [asked.value, told.value] = [null, text]; }} />}
     </section>
   );
