@@ -34,7 +34,7 @@ pub use super::values::{
     PeerCopy, PeerSearch, Repairs, ValueCache, ValueError, ValueFault, ValueHome, ValueName, ValuePeers,
     ValueSource, copy_for_peer, load_rows, scrub_rows, verify_values, whole_records,
 };
-pub use super::view::compacted_rows_at;
+pub use super::view::{compacted_rows_at, row_estimate};
 pub use super::watch::compacted::{CompactedHistory, keep_compacted, release_compacted};
 use super::{Answer, Command, Keys, MigratedState, Model, Row, Store, Submission, View, WatchHub, WatcherId};
 #[cfg_attr(clippy, expect(deprecated))]

@@ -434,6 +434,12 @@ fn forget(keys: &mut Tree<Row>, row: &Row) {
     }
 }
 
+/// Returns the number of keys and remembered changes, without a pass over them. The view has at most twice as many rows.
+#[must_use]
+pub fn row_estimate(view: &View) -> u64 {
+    view.len() as u64 + view.history.count_from(Revision(0)).changes
+}
+
 /// Returns the rows of revision `at` that are no newer than the compact revision, by revision.
 ///
 /// It takes one pass over the keys and one over the changes after `at`. A range at an earlier revision would instead search the

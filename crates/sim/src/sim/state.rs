@@ -26,8 +26,8 @@ use crate::plant::Planted;
 use crate::random::Random;
 use crate::storage::internal::{CheckpointStore, StagingArea};
 use crate::storage::state::internal::{
-    BlockItem, Collection, DiskPressure, Garbage, LiveState, Located, RecordedFile, RowStub, StateBytes,
-    StateRules, Survey, ValueFiles,
+    BlockItem, Collection, CollectionPlan, DiskPressure, Garbage, LiveState, Located, RecordedFile, RowStub,
+    StateBytes, StateRules, Survey, ValueFiles,
 };
 use crate::storage::{Checkpoint, StorageError};
 use crate::types::{Instant, LogPosition, RowRevision};
@@ -40,6 +40,8 @@ const FILE_BYTES: u64 = 1_000;
 const CROWDED_EVERY: u64 = 3;
 /// Records in a piece of a rewrite: few, so that it has several.
 const PIECE_RECORDS: usize = 8;
+/// A survey lasts for so many pieces, so that checkpoints are written meanwhile, as in a large store.
+const SURVEY_PIECES: usize = 2;
 
 /// Values of this size go to value files: little, so that many do.
 const VALUE_BYTES_MIN: usize = 32;
@@ -121,6 +123,8 @@ pub(super) struct SimState {
     /// The newest checkpoint, as the process sees it.
     checkpoint: Checkpoint,
     values: ValueFiles<SimFiles>,
+    /// A survey, with the pieces that it still takes.
+    planned: Option<(CollectionPlan, usize)>,
     collection: Option<Collection<SimFiles>>,
     /// It follows the collection.
     rewrite: Option<SimRewrite>,
@@ -179,6 +183,7 @@ impl SharedStateDisk {
             rules: StateRules::default(),
             checkpoint: disk.current.checkpoint.clone(),
             values,
+            planned: None,
             collection: None,
             rewrite: None,
             surveyed_blocks: 0,
@@ -314,7 +319,8 @@ impl SimState {
         let live = survey.bytes(&large);
         self.surveyed_blocks = live.blocks;
         let garbage = self.garbage(|_| live);
-        self.collection = Some(self.values.begin_collection(&large, garbage.goal(FILE_BYTES)));
+        let plan = self.values.begin_survey().plan(&large, garbage.goal(FILE_BYTES));
+        self.planned = Some((plan, SURVEY_PIECES));
         // A view that is ahead of the checkpoint only gets here by a planted bug, which is one of the collection.
         if at == self.checkpoint.applied
             && (always_rewrites || self.has_bad_records || garbage.needs_rewrite())
@@ -437,7 +443,7 @@ impl CheckpointStore for SimState {
         if let Some(mut collection) = self.collection.take() {
             collection.skip(&mut self.values);
         }
-        self.rewrite = None;
+        (self.planned, self.rewrite) = (None, None);
         staging.values.flush()?;
         let mut disk = self.disk();
         disk.pending = None;
@@ -494,6 +500,11 @@ impl CheckpointStore for SimState {
         // The piece before has ended, so the list without these files is durable.
         if self.values.is_removing() {
             self.values.remove_part(true)?;
+        } else if let Some((plan, pieces)) = self.planned.take() {
+            match pieces.checked_sub(1) {
+                Some(pieces) => self.planned = Some((plan, pieces)),
+                None => self.collection = Some(self.values.begin_collection(plan)),
+            }
         } else if let Some(mut collection) = self.collection.take().filter(|collection| !collection.is_done())
         {
             if collection.write_piece(&mut self.values)?.has_switched {
@@ -504,7 +515,8 @@ impl CheckpointStore for SimState {
         } else if let Some(rewrite) = self.rewrite.take() {
             self.rewrite_piece(rewrite);
         }
-        Ok(self.values.is_removing() || self.collection.is_some() || self.rewrite.is_some())
+        let has_round = self.planned.is_some() || self.collection.is_some() || self.rewrite.is_some();
+        Ok(self.values.is_removing() || has_round)
     }
 }
 

@@ -65,8 +65,8 @@ pub mod internal {
     pub use super::sled_state::{SledStagingArea, SledStore};
     pub use super::store::{CheckpointStore, LiveState, StagingArea};
     pub use super::value_files::{
-        Collection, CollectionGoal, CollectionPiece, FileCheck, Located, RecordedFile, ValueFiles,
-        ValueReader,
+        Collection, CollectionGoal, CollectionPiece, CollectionPlan, FileCheck, Located, RecordedFile,
+        SurveyedFiles, ValueFiles, ValueReader,
     };
     pub use super::values::{BlockItem, RowStub};
 

@@ -1,5 +1,6 @@
 //! The state store on sled.
 
+mod planning;
 mod reclaim;
 pub(super) mod repair;
 mod stand_in;
@@ -21,7 +22,7 @@ use super::{
     Checkpoint, CheckpointStore, Contents, CurrentGeneration, DiskPressure, LiveState, Recorded, StagingArea,
 };
 use crate::kv::View;
-use crate::kv::internal::{COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StateView};
+use crate::kv::internal::{COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StateView, row_estimate};
 use crate::kv::internal::{StoredBytes, ValueCache};
 use crate::storage::StorageError;
 use crate::storage::data_dir::{raise_value_layout, value_layout};
@@ -31,6 +32,8 @@ use crate::types::{FeatureLevel, LogPosition, RowRevision};
 const CURRENT: &str = "current";
 /// Dead records in sled's blocks that are not worth a rewrite, in bytes.
 const REWRITE_FLOOR_BYTES: u64 = 16 << 20;
+/// A survey of fewer rows takes no longer than a piece of its round, and needs no thread.
+const BACKGROUND_ROWS_MIN: u64 = 20_000;
 /// Every program of such a feature level reads that layout. Below it, a member can still go back to one that does not.
 const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 5] = [
     (DELTA_LEVEL, ValueLayout::Deltas),
@@ -58,6 +61,7 @@ pub struct SledStore {
     committed: Contents,
     reclaim: Reclaim,
     pub(super) rewrite_floor_bytes: u64,
+    pub(super) background_rows_min: u64,
     /// Of the large values that the start found in the current generation's blocks.
     inline_value_bytes: AtomicU64,
     /// Of those that it had to read, because their stubs have no digest.
@@ -123,6 +127,7 @@ impl SledStore {
             committed: newest.contents,
             reclaim: Reclaim::default(),
             rewrite_floor_bytes: REWRITE_FLOOR_BYTES,
+            background_rows_min: BACKGROUND_ROWS_MIN,
             inline_value_bytes: AtomicU64::new(0),
             undigested_bytes: AtomicU64::new(0),
             next: AtomicU64::new(last + 1),
@@ -346,7 +351,8 @@ impl CheckpointStore for SledStore {
     }
 
     fn begin_rewrite(&mut self, at: LogPosition, live: LiveState) -> Result<(), StorageError> {
-        if self.may_begin_round(at) { self.begin_round(live, true) } else { Ok(()) }
+        let rows = live.size_hint().0 as u64;
+        if self.may_begin_round(at) { self.begin_round(rows, || live, true) } else { Ok(()) }
     }
 
     fn continue_rewrite(&mut self) -> Result<bool, StorageError> {
@@ -359,7 +365,8 @@ impl CheckpointStore for SledStore {
 
     fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
         if self.may_begin_round(at) {
-            self.begin_round(Box::new(view.state_records()), false)
+            let view = view.clone();
+            self.begin_round(row_estimate(&view), move || Box::new(view.state_records()), false)
         } else {
             Ok(())
         }

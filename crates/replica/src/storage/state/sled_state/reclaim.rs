@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use kuberaft_core::internal::DiskBudget;
 
+use super::planning::{Planning, RoundPlan};
 use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, layout_of, sled_bytes_max};
 use crate::storage::StorageError;
 use crate::storage::files::{FREED_BYTES, OsFiles};
@@ -38,6 +39,7 @@ pub(super) struct Reclaim {
     pub(super) reserve_bytes: u64,
     pub(super) file_bytes: u64,
     pub(super) piece_bytes: u64,
+    planning: Option<Planning>,
     collection: Option<Collection<OsFiles>>,
     /// For the rewrite that follows the collection, with the first block that these records do not cover.
     next_rewrite: Option<(LiveState, u64)>,
@@ -62,6 +64,7 @@ impl Default for Reclaim {
             reserve_bytes: Space::default_reserve_bytes(&Options::default()),
             file_bytes: FILE_BYTES,
             piece_bytes: 0,
+            planning: None,
             collection: None,
             next_rewrite: None,
             rewrite: None,
@@ -77,11 +80,16 @@ impl Reclaim {
         self.rewrite.is_some() || self.next_rewrite.is_some()
     }
 
+    fn has_round(&self) -> bool {
+        self.planning.is_some() || self.collection.is_some() || self.is_rewriting()
+    }
+
     /// Ends the round, because a snapshot replaces the state.
     pub(super) fn cancel(&mut self, files: &mut ValueFiles<OsFiles>) {
         if let Some(mut collection) = self.collection.take() {
             collection.skip(files);
         }
+        self.planning = None;
         self.next_rewrite = None;
         self.rewrite = None;
         self.surveyed = None;
@@ -117,7 +125,7 @@ impl SledStore {
     }
 
     fn is_at_work(&self) -> bool {
-        self.is_removing() || self.reclaim.collection.is_some() || self.reclaim.is_rewriting()
+        self.is_removing() || self.reclaim.has_round()
     }
 
     fn stored_bytes(&self) -> Result<StateBytes, StorageError> {
@@ -129,14 +137,18 @@ impl SledStore {
         })
     }
 
-    fn garbage(&self, stored: StateBytes, live: StateBytes, free_bytes: u64) -> Garbage {
-        // A rewrite has to begin while there is still room for it, and for what is written meanwhile.
-        let is_short = free_bytes < 2 * (self.reclaim.reserve_bytes + sled_bytes_max(live.blocks));
+    /// Returns how things stand, as a function of what is live.
+    fn garbage_of(&self, stored: StateBytes, free_bytes: u64) -> impl Fn(StateBytes) -> Garbage + use<> {
+        let reserve_bytes = self.reclaim.reserve_bytes;
         let floor = StateBytes {
             values: self.reclaim.file_bytes / FLOORS_PER_FILE,
             blocks: self.rewrite_floor_bytes,
         };
-        Garbage { stored, live, floor, is_short }
+        move |live| {
+            // A rewrite has to begin while there is still room for it, and for what is written meanwhile.
+            let is_short = free_bytes < 2 * (reserve_bytes + sled_bytes_max(live.blocks));
+            Garbage { stored, live, floor, is_short }
+        }
     }
 
     pub(super) fn disk_pressure(&self) -> DiskPressure {
@@ -186,7 +198,7 @@ impl SledStore {
         }
         let (stored, free_bytes) = (self.stored_bytes()?, free_bytes(&self.data)?);
         let live = Garbage::estimate_live(stored, live_bytes, self.reclaim.surveyed_blocks());
-        let garbage = self.garbage(stored, live, free_bytes);
+        let garbage = self.garbage_of(stored, free_bytes)(live);
         let values = &self.generation.values;
         let is_due = if values.layout >= ValueLayout::Files {
             garbage.needs_collection() || garbage.needs_rewrite() || values.single.size_bytes() > 0
@@ -208,12 +220,17 @@ impl SledStore {
     }
 
     pub(super) fn may_begin_round(&self, at: LogPosition) -> bool {
-        let is_idle = self.reclaim.collection.is_none() && !self.reclaim.is_rewriting();
-        is_idle && StateRules::default().may_collect(at, self.checkpoint.applied)
+        !self.reclaim.has_round() && StateRules::default().may_collect(at, self.checkpoint.applied)
     }
 
-    /// Plans a round from the live records of the newest checkpoint. With `always_rewrites`, sled's garbage does not matter.
-    pub(super) fn begin_round(&mut self, live: LiveState, always_rewrites: bool) -> Result<(), StorageError> {
+    /// Plans a round from the live records of the newest checkpoint, which has about so many `rows`. With `always_rewrites`, sled's
+    /// garbage does not matter.
+    pub(super) fn begin_round(
+        &mut self,
+        rows: u64,
+        live: impl FnOnce() -> LiveState + Send + 'static,
+        always_rewrites: bool,
+    ) -> Result<(), StorageError> {
         let repairs = std::mem::take(&mut self.is_repair_due);
         let always_rewrites =
             always_rewrites || (repairs && self.damaged.contains(&super::SledPart::Generation));
@@ -226,21 +243,35 @@ impl SledStore {
             }
         }
         if self.generation.values.layout < ValueLayout::Files {
-            return self.begin_copy(live, self.committed.blocks);
+            return self.begin_copy(live(), self.committed.blocks);
         }
         let Some(separated_from) = self.generation.values.separated_from() else { return Ok(()) };
         let converts_inline = self.converts_inline(free_bytes);
-        let survey = Survey::new(live);
         let from = if converts_inline { RowRevision::default() } else { separated_from };
-        let large = StateRules::default().kept(survey.large_rows(VALUE_BYTES_MIN, from));
-        let garbage = self.garbage(self.stored_bytes()?, survey.bytes(&large), free_bytes);
-        self.reclaim.surveyed = Some(Surveyed { garbage, free_bytes });
-
+        let garbage_of = self.garbage_of(self.stored_bytes()?, free_bytes);
         let room_bytes = free_bytes.saturating_sub(self.reclaim.untouched_bytes());
-        let goal = garbage.goal(self.reclaim.file_bytes.min(room_bytes / 2));
-        self.reclaim.collection = Some(self.generation.values.files.begin_collection(&large, goal));
-        if always_rewrites || converts_inline || self.adds_digests() || garbage.needs_rewrite() {
-            self.reclaim.next_rewrite = Some((survey.into_records(), self.committed.blocks));
+        let file_bytes_max = self.reclaim.file_bytes.min(room_bytes / 2);
+        let rewrites = always_rewrites || converts_inline || self.adds_digests();
+        let (files, next_block) = (self.generation.values.files.begin_survey(), self.committed.blocks);
+        let plan = move || {
+            let survey = Survey::new(live());
+            let large = StateRules::default().kept(survey.large_rows(VALUE_BYTES_MIN, from));
+            let garbage = garbage_of(survey.bytes(&large));
+            let collection = files.plan(&large, garbage.goal(file_bytes_max));
+            let rewrite = (rewrites || garbage.needs_rewrite()).then(|| (survey.into_records(), next_block));
+            RoundPlan { garbage, free_bytes, collection, rewrite }
+        };
+        if rows < self.background_rows_min {
+            self.reclaim.planning = Some(Planning::Done(plan()));
+            return Ok(());
+        }
+        match Planning::in_background(plan) {
+            Ok(planning) => self.reclaim.planning = Some(planning),
+            // The round stays due, so a later checkpoint tries again.
+            Err(error) => {
+                tracing::warn!(%error, "cannot start the thread that looks for space to reclaim");
+                self.is_repair_due = repairs;
+            }
         }
         Ok(())
     }
@@ -258,6 +289,12 @@ impl SledStore {
         if self.is_removing() {
             self.remove_piece()?;
             return Ok(self.is_at_work());
+        }
+        if let Some(planning) = self.reclaim.planning.take_if(|planning| planning.is_done()) {
+            let RoundPlan { garbage, free_bytes, collection, rewrite } = planning.into_plan();
+            self.reclaim.surveyed = Some(Surveyed { garbage, free_bytes });
+            self.reclaim.collection = Some(self.generation.values.files.begin_collection(collection));
+            self.reclaim.next_rewrite = rewrite;
         }
         if let Some(collection) = self.reclaim.collection.take() {
             self.collect_piece(collection)?;

@@ -162,6 +162,53 @@ fn a_crash_at_any_flush_of_a_collection_and_of_a_rewrite_leaves_the_same_state()
 }
 
 #[test]
+fn values_that_are_written_during_a_survey_stay_when_their_file_is_collected() {
+    // The open file is still open afterwards, or it has been filled and others have followed.
+    for (late_puts, file_bytes) in [(1, u64::MAX), (100, FILE_BYTES)] {
+        let mut node = DrivenState::new(7, 4);
+        node.state.set_disk_limits(0, u64::MAX);
+        (0..200).for_each(|_| node.put(1));
+        node.overwrite(0);
+        node.state.set_disk_limits(0, FILE_BYTES);
+        let before = node.value_bytes();
+        assert!(node.begin());
+        node.state.set_disk_limits(0, file_bytes);
+        (0..late_puts).for_each(|key| node.put(KEYS + 1 + key));
+        node.finish_with_crashes();
+        assert!(node.value_bytes() < before, "the open file was collected");
+        node.put(2);
+        node.assert_survives_a_crash();
+    }
+}
+
+#[test]
+fn checkpoints_do_not_wait_for_the_survey_of_a_large_store() {
+    let mut node = DrivenState::new(7, 4);
+    node.state.background_rows_min = KEYS;
+    node.overwrite(400);
+    let before = node.value_bytes();
+    let (release, held) = std::sync::mpsc::channel::<()>();
+    let caller = std::thread::current().id();
+    let records: Vec<StateRecord> = node.store.state_records().collect();
+    let live = records.into_iter().inspect(move |_| {
+        assert_ne!(std::thread::current().id(), caller, "a row is read on the thread of the checkpoints");
+        assert!(held.recv().is_err());
+    });
+    node.state.begin_rewrite(node.state.checkpoint().applied, Box::new(live)).unwrap();
+    for _ in 0..10 {
+        node.overwrite(5);
+        assert!(node.state.continue_rewrite().unwrap());
+        assert!(!node.begin(), "a second round begins");
+    }
+    assert!(node.value_bytes() > before);
+
+    drop(release);
+    node.finish_with_crashes();
+    assert!(node.value_bytes() < before * 3 / 4);
+    assert_ne!(generations(node.data()).unwrap(), [1]);
+}
+
+#[test]
 fn a_delete_of_everything_and_a_compaction_leave_no_value_file() {
     let mut node = DrivenState::new(7, RELEASE_LEVEL.0);
     let delete = Op::Delete(Keys::From(Bytes::from_static(b"k")));

@@ -6,7 +6,6 @@ use kuberaft_core::internal::RepairKind;
 
 use super::ValueFiles;
 use super::group::{ENTRY_BYTES, FileWriter};
-use super::plan::{CollectionGoal, FileUse, plan};
 use crate::kv::Row;
 use crate::kv::internal::{Caching, ExpandedBytes, expanded_len, load_rows, stored_len};
 use crate::storage::StorageError;
@@ -19,12 +18,12 @@ const PIECE_BYTES: u64 = 512 << 10;
 const PIECE_EXPANDED_BYTES: ExpandedBytes = ExpandedBytes(4 << 20);
 
 /// One new file, or none, in place of some others.
-struct CopyJob {
-    replaces: Vec<u64>,
+pub(super) struct CopyJob {
+    pub(super) replaces: Vec<u64>,
     /// Those that are not copied yet.
-    rows: VecDeque<Row>,
+    pub(super) rows: VecDeque<Row>,
     /// These values date from an earlier format, and the file goes in front of all others.
-    is_adoption: bool,
+    pub(super) is_adoption: bool,
 }
 
 /// A collection under way. Until it has ended, nothing else may replace files.
@@ -43,63 +42,15 @@ pub struct CollectionPiece {
     pub has_switched: bool,
 }
 
-fn copied_bytes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u64 {
+pub(super) fn copied_bytes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u64 {
     rows.into_iter().map(|row| ENTRY_BYTES as u64 + stored_len(row).0).sum()
 }
 
-impl<F: Files> ValueFiles<F> {
-    /// Plans a collection. `live` are all rows, by revision, whose values the newest durable checkpoint needs from these files, and
-    /// nothing may have been pushed since that checkpoint. Those before the first file are adopted into new files.
-    pub fn begin_collection(&mut self, live: &[&Row], goal: CollectionGoal) -> Collection<F> {
-        let files: Vec<_> = self.listed().collect();
-        let start_of = |first: RowRevision| live.partition_point(|row| row.revision() < first);
-        let starts: Vec<usize> = files.iter().map(|file| start_of(file.first)).chain([live.len()]).collect();
-        let rows = |from: usize, to: usize| live[starts[from]..starts[to]].iter().copied();
-        let cache = self.cache();
-        let missed = cache.as_ref().map(|cache| cache.repairs.missed()).unwrap_or_default();
-        let repairs = cache.is_some_and(|cache| cache.repairs.is_enabled());
-        let (mut runs, mut uses) = (Vec::new(), Vec::new());
-        for (at, file) in files.iter().enumerate() {
-            let live_bytes = copied_bytes(rows(at, at + 1));
-            let is_broken = live_bytes > 0 && self.directory.is_broken(file.number);
-            // A copy would end at that value, in every round.
-            let is_stuck = !missed.is_empty()
-                && rows(at, at + 1).any(|row| missed.binary_search(&row.revision()).is_ok());
-            runs.extend((is_broken && repairs && !is_stuck).then_some(at..at + 1));
-            // To the plan, both look like full files without garbage.
-            let full = goal.file_bytes_max.max(1);
-            uses.push(if is_broken || is_stuck {
-                FileUse { bytes: full, live_bytes: full }
-            } else {
-                FileUse { bytes: file.bytes, live_bytes }
-            });
-        }
-        // After the others, which make room.
-        runs.splice(..0, plan(&uses, goal));
-        if runs.iter().any(|run| run.end == files.len()) {
-            self.close();
-        }
-        let job = |run: std::ops::Range<usize>| CopyJob {
-            replaces: files[run.clone()].iter().map(|file| file.number).collect(),
-            rows: rows(run.start, run.end).cloned().collect(),
-            is_adoption: false,
-        };
-        let mut jobs: VecDeque<CopyJob> = runs.into_iter().map(job).collect();
-        // The newest first, so that the single file of format 6 can be cut from its end after each job.
-        let mut earlier = live[..starts[0]].iter().rev().copied().peekable();
-        while earlier.peek().is_some() {
-            let (mut rows, mut bytes) = (VecDeque::new(), 0);
-            while let Some(row) = earlier.next_if(|_| bytes < goal.file_bytes_max.max(1)) {
-                bytes += copied_bytes([row]);
-                rows.push_front(row.clone());
-            }
-            jobs.push_back(CopyJob { replaces: Vec::new(), rows, is_adoption: true });
-        }
-        Collection { jobs, output: None }
-    }
-}
-
 impl<F: Files> Collection<F> {
+    pub(super) fn new(jobs: VecDeque<CopyJob>) -> Self {
+        Self { jobs, output: None }
+    }
+
     /// Returns whether nothing is left to copy.
     #[must_use]
     pub fn is_done(&self) -> bool {

@@ -24,6 +24,7 @@ mod group;
 pub(super) mod homes;
 mod plan;
 mod reader;
+mod survey;
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -39,6 +40,7 @@ pub use collection::{Collection, CollectionPiece};
 pub(super) use group::decode_index;
 pub use plan::CollectionGoal;
 pub use reader::{Located, ValueReader};
+pub use survey::{CollectionPlan, SurveyedFiles};
 
 use self::group::{FileWriter, OpenFile};
 use super::values::RowStub;
@@ -120,6 +122,7 @@ pub struct ValueFiles<F: Files> {
     /// By revision.
     closed: Vec<ListedFile>,
     open: Option<FileWriter<F>>,
+    late: Option<survey::LateValues>,
     /// Files that are no longer listed, and the one of them that is being freed.
     unlisted: VecDeque<u64>,
     freeing: Option<F::File>,
@@ -189,6 +192,7 @@ impl<F: Files> ValueFiles<F> {
             file_bytes,
             closed: Vec::new(),
             open: None,
+            late: None,
             unlisted: VecDeque::new(),
             freeing: None,
             is_incomplete: false,
@@ -254,6 +258,8 @@ impl<F: Files> ValueFiles<F> {
     pub fn push(&mut self, row: &Row) -> Result<RowStub, StorageError> {
         let mut whole = [row.clone()];
         load_rows(&mut whole, Caching::Bypass)?;
+        let number = self.writer().number();
+        self.note_pushed(number, row);
         self.writer().push(row, &whole[0]).map(|()| RowStub::by_revision(row))
     }
 
