@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread;
 
-use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 
 use super::MaintenanceOps;
@@ -36,23 +36,26 @@ pub(crate) struct CompactionHashes {
 impl CompactionHashes {
     /// Hashes the state before each compaction of `replica`, in the background.
     fn follow(&self, replica: &Handle, hash_state: HashState) {
-        let (hashes, runtime) = (self.clone(), Runtime::current());
-        replica.on_compaction(move |view, revision| {
-            let mut hashes = hashes.lock();
-            // A view keeps the compacted rows in memory, so only one is hashed at a time.
-            if hashes
-                .back()
-                .is_some_and(|last| last.hash.has_changed().is_ok() && last.hash.borrow().is_none())
-            {
-                return;
-            }
-            if hashes.len() == HASHES_MAX {
-                hashes.pop_front();
-            }
-            let (done, hash) = watch::channel(None);
-            hashes.push_back(CompactionHash { revision, previous: view.compact_revision(), hash });
-            runtime.spawn_blocking(move || done.send_replace(in_background(|| hash_state(&view, revision))));
-        });
+        let hashes = self.clone();
+        replica.on_compaction(move |view, revision| hashes.begin(view, revision, hash_state));
+    }
+
+    fn begin(&self, view: View, revision: Revision, hash_state: HashState) {
+        let mut hashes = self.lock();
+        // A view keeps the compacted rows in memory, so only one is hashed at a time.
+        if hashes.back().is_some_and(|last| last.hash.has_changed().is_ok() && last.hash.borrow().is_none()) {
+            return;
+        }
+        if hashes.len() == HASHES_MAX {
+            hashes.pop_front();
+        }
+        let (done, hash) = watch::channel(None);
+        hashes.push_back(CompactionHash { revision, previous: view.compact_revision(), hash });
+        // Not in the runtime's pool, which a process waits for when it exits: a large store takes tens of seconds.
+        let work = move || done.send_replace(in_background(|| hash_state(&view, revision)));
+        if let Err(error) = thread::Builder::new().name("hash".into()).spawn(work) {
+            tracing::warn!(%error, revision = revision.0, "cannot start the thread that hashes a compaction");
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<CompactionHash>> {
@@ -83,5 +86,26 @@ impl MaintenanceOps {
         {
             self.state.hashes.follow(replica, *hash_state);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn a_runtime_ends_while_a_hash_is_under_way() {
+        static RELEASE: Barrier = Barrier::new(2);
+        let runtime = || tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let hashes = CompactionHashes::default();
+        let held: HashState = |_, _| {
+            RELEASE.wait();
+            Some(7)
+        };
+        runtime().block_on(async { hashes.begin(crate::kv::Store::default().view(), Revision(1), held) });
+        RELEASE.wait();
+        assert_eq!(runtime().block_on(hashes.of(Revision(1))), Some((7, Revision(0))));
     }
 }
