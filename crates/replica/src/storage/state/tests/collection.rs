@@ -174,8 +174,9 @@ fn values_that_are_written_during_a_survey_stay_when_their_file_is_collected() {
         assert!(node.begin());
         node.state.set_disk_limits(0, file_bytes);
         (0..late_puts).for_each(|key| node.put(KEYS + 1 + key));
-        node.finish_with_crashes();
-        assert!(node.value_bytes() < before, "the open file was collected");
+        node.finish();
+        node.assert_survives_a_crash();
+        assert!(node.value_bytes() < before, "the open file was not collected");
         node.put(2);
         node.assert_survives_a_crash();
     }
