@@ -79,10 +79,11 @@ impl ReleaseRun<'_> {
             | Operation::Drain(..)
             | Operation::StopKubelet(..)
             | Operation::PowerOff(..) => 2,
+            // The partition may have kept the leader from going last, so the rest of the rollout needs a hand-over of its own.
+            Operation::LiftPartition => 1,
             Operation::StopApiServer(_)
             | Operation::Quota
             | Operation::Partition(..)
-            | Operation::LiftPartition
             | Operation::StartKubelet(_)
             | Operation::DeletePodOfClaim(_)
             | Operation::EvictFrom(_)

@@ -119,8 +119,9 @@ fn a_rollback_to_the_first_revision_repairs_two_replicas() {
 
 #[test]
 fn fixed_seeds_reach_their_wishes() {
-    // In the last one, a deleted pod that the quorum needs must not hold up a corrected template.
-    for seed in (0..24).chain([9_201_971]) {
+    // In the first large one, a deleted pod that the quorum needs must not hold up a corrected template. In the second, a partition
+    // has the leader of two replaced first.
+    for seed in (0..24).chain([9_201_971, 1_373_432_866]) {
         assert_eq!(run_kubernetes(&plan(seed), false).0.failure, None, "seed {seed}");
     }
     assert_eq!(run_kubernetes(&plan(1), false).0.hash, run_kubernetes(&plan(1), true).0.hash);
