@@ -4,10 +4,11 @@
 use std::fs;
 use std::path::Path;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::api_server::Fault;
-use crate::harness::{Node, Pods, latch, said, succeed, until};
+use crate::harness::{Node, Pods, latch, said, stateful_set, succeed, until};
 
 #[test]
 fn a_cluster_serves_and_elects_while_the_api_server_is_away() {
@@ -194,4 +195,23 @@ fn a_restore_by_values_happens_once_and_only_where_a_cluster_begins() {
     pods.cluster.ready();
     pods.assert_keys(0);
     pods.assert_latched(0);
+}
+
+#[test]
+fn a_pod_that_is_removed_while_it_stops_sets_its_data_aside() {
+    let mut pods = Pods::prepare(2);
+    // The signal must come before the removal, so the pod has to outlast the time in which it is still wanted.
+    let flags = &mut pods.cluster.nodes[1].flags;
+    flags.retain(|flag| !flag.starts_with("--shutdown-delay"));
+    flags.push("--shutdown-delay=5m".into());
+    pods.cluster.start_all();
+    pods.cluster.settled(&["kv-0", "kv-1"]);
+    let surplus = &mut pods.cluster.nodes[1];
+    surplus.signal(Signal::TERM);
+    surplus.gives_reason("this node is stopping");
+
+    pods.server.put("statefulsets", stateful_set(1));
+    assert_eq!(surplus.ended().code(), Some(0), "{}", surplus.log());
+    assert!(surplus.data().join("data.removed").is_dir());
+    pods.cluster.settled(&["kv-0"]);
 }

@@ -13,7 +13,7 @@ use super::handle::ReplicaFeeds;
 use super::repair_thread::{Caretaker, locked};
 use super::samples::Samples;
 use super::shutdown::Threads;
-use super::snapshots::{self, SnapshotInbox};
+use super::snapshots::{self, SnapshotInbox, SnapshotPort};
 use super::space_thread::FreeSpaceWatch;
 use super::{
     DriverSettings, Events, FreeBytes, Handle, Inbox, Outlets, RunningReplica, checkpoint, clock, inbox,
@@ -174,7 +174,8 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
         metrics: metrics.clone(),
     });
     let waiting = inbox::InboxBudget::new(settings.message_queue_bytes);
-    let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), snapshots.clone());
+    let port = Arc::new(SnapshotPort(Arc::downgrade(&snapshots)));
+    let inbox = Inbox::new(shared.sender(messages_in), waiting, done_in.clone(), port);
     let (revision, revisions) = watch::channel(apply.checkpoint().revision);
     let (keeper, care_lives) = take_care(&mut threads, (&state, &store), &feeds, settings, &metrics)?;
     let to_core = shared.sender(requests_in.clone());

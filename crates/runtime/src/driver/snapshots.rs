@@ -1,6 +1,6 @@
 //! Snapshots that come in: taken by whichever thread the transport calls on, handed to the core when they are whole.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
@@ -28,7 +28,25 @@ const GATE_PATIENCE: Duration = Duration::from_secs(3);
 /// [`Inbox::snapshot_sent`]: super::Inbox::snapshot_sent
 pub type SendSnapshot = Arc<dyn Fn(Cut) + std::marker::Send + Sync>;
 
+const STOPPING: SnapshotRefused = SnapshotRefused::NotNow("this node is stopping");
+
 /// What the transport passes snapshots to.
+///
+/// Only the replica's threads own the stored state, so its files are closed once they have ended. The transport lives as long as any
+/// clone of the service, and would hold sled's lock against this process when it sets the data aside or opens it again.
+pub(super) struct SnapshotPort<S: CheckpointStore>(pub(super) Weak<SnapshotInbox<S>>);
+
+impl<S: CheckpointStore> Receive for SnapshotPort<S> {
+    fn offer(&self, from: NodeId, header: Header) -> Result<Option<u64>, SnapshotRefused> {
+        self.0.upgrade().ok_or(STOPPING)?.offer(from, header)
+    }
+
+    fn chunk(&self, from: NodeId, id: u64, chunk: &Chunk) -> Result<bool, SnapshotRefused> {
+        self.0.upgrade().ok_or(STOPPING)?.chunk(from, id, chunk)
+    }
+}
+
+/// Stages the snapshots. The checkpoint's thread owns it.
 pub(super) struct SnapshotInbox<S: CheckpointStore> {
     pub(super) receiving: Mutex<Receiving<S::Staging>>,
     pub(super) state: Arc<Mutex<S>>,
@@ -117,7 +135,7 @@ impl<S: CheckpointStore> Receive for SnapshotInbox<S> {
         let Some(received) = received else { return Ok(false) };
         self.metrics.raft_snapshots_received_total.inc();
         if self.done.send(Completion::Event(received)).is_err() {
-            return Err(SnapshotRefused::NotNow("this node is stopping"));
+            return Err(STOPPING);
         }
         Ok(true)
     }
