@@ -117,6 +117,32 @@ fn a_learner_removed_before_it_had_received_anything_comes_back() {
 }
 
 #[test]
+fn a_pod_that_missed_its_removal_comes_back_after_all_others_were_replaced() {
+    let mut pods = Pods::start(4);
+    pods.cluster.settled(&["kv-0", "kv-1", "kv-2", "kv-3"]);
+    pods.write_keys();
+    pods.cluster.nodes[3].kill();
+    pods.server.put("statefulsets", stateful_set(3));
+    let remaining = ["kv-0", "kv-1", "kv-2"];
+    pods.cluster.settled(&remaining);
+    for at in 0..remaining.len() {
+        let node = &pods.cluster.nodes[at];
+        let id = node.status().unwrap().node_id.unwrap();
+        pods.cluster.insist(&["member", "remove", &id.to_string()], &["was removed permanently"]);
+        until("it is another node", || node.status()?.node_id.filter(|now| *now != id));
+        pods.cluster.settled(&remaining);
+        pods.cluster.nodes[at].ready();
+    }
+
+    pods.server.put("statefulsets", stateful_set(4));
+    pods.cluster.nodes[3].start();
+    pods.cluster.settled(&["kv-0", "kv-1", "kv-2", "kv-3"]);
+    pods.cluster.ready();
+    assert!(pods.cluster.nodes[3].data().join("data.removed").is_dir());
+    pods.assert_keys(3);
+}
+
+#[test]
 fn a_pod_removed_before_it_had_heard_of_the_cluster_joins_under_another_id() {
     let mut pods = Pods::prepare(2);
     pods.server.put("statefulsets", stateful_set(1));

@@ -2,7 +2,8 @@
 //!
 //! A removal takes a node's data out of use permanently, so one answer is not enough. Two things prove it: the same word from
 //! most of the other voters that the node knows, or the committed configuration that removed it, if a majority of that
-//! configuration's voters confirms it and, of the voters that the node knows and that are still members, most do.
+//! configuration's voters confirms it and, of the voters that the node knows and that are still members, most do. If none of them
+//! is, the voters that have taken their names stand in for them.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +49,7 @@ pub fn proven_removal(
         let is_claimed = removed
             .configuration
             .as_ref()
-            .is_some_and(|claimed| confirms(own, known, claimed, removed.index, says));
+            .is_some_and(|claimed| confirms(own, known, claimed, removed.index, answers, says));
         if is_claimed || known.most_others(own, says) {
             return Removal::Proven(removed.index);
         }
@@ -77,16 +78,28 @@ fn confirms(
     known: &Configuration,
     claimed: &Configuration,
     index: LogIndex,
+    answers: &BTreeMap<String, HelloAnswer>,
     says: impl Fn(NodeId) -> bool,
 ) -> bool {
     let is_removed = claimed.removed.get(&own) == Some(&index) && claimed.member(own).is_none();
     if !is_removed || claimed.is_joint() || !claimed.has_quorum(&says) {
         return false;
     }
-    let stay: Vec<NodeId> = known.other_voters(own).filter(|id| !claimed.removed.contains_key(id)).collect();
+    let mut votes: Vec<bool> =
+        known.other_voters(own).filter(|id| !claimed.removed.contains_key(id)).map(&says).collect();
+    if votes.is_empty() {
+        // A surplus volume can outlast every member that it knew. Whoever answers at a known voter's address could as well claim
+        // that voter's id, so this trusts nobody new.
+        let vote = |id: NodeId| {
+            let name = &known.member(id)?.name;
+            let (heir, _) = claimed.voters.iter().find(|(_, voter)| voter.name == *name)?;
+            Some(says(*heir) && answers.get(name).is_some_and(|answer| answer.node_id == *heir))
+        };
+        votes = known.other_voters(own).filter_map(vote).collect();
+    }
     // A node without a configuration has no data, either.
     let is_new = known.other_voters(own).next().is_none() && known.member(own).is_none();
-    is_new || stay.iter().filter(|id| says(**id)).count() > stay.len() / 2
+    is_new || votes.iter().filter(|vote| **vote).count() > votes.len() / 2
 }
 
 #[cfg(test)]
@@ -96,8 +109,13 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(7);
 
+    /// Node 11 has taken the name of node 1.
+    fn name(id: u64) -> String {
+        format!("n{}", id % 10)
+    }
+
     fn of(voters: &[u64], removed: &[u64]) -> Configuration {
-        let member = |id: &u64| (NodeId(*id), Member { name: format!("n{id}"), ..Member::default() });
+        let member = |id: &u64| (NodeId(*id), Member { name: name(*id), ..Member::default() });
         Configuration {
             voters: voters.iter().map(member).collect(),
             removed: removed.iter().map(|id| (NodeId(*id), LogIndex(9))).collect(),
@@ -111,12 +129,12 @@ mod tests {
             let removed_asker = RemovedBy { index: LogIndex(9), configuration: claimed.cloned() };
             let answer = HelloAnswer {
                 node_id: NodeId(*id),
-                name: format!("n{id}"),
+                name: name(*id),
                 cluster_id: Some(CLUSTER),
                 removed_asker: Some(removed_asker),
                 ..HelloAnswer::default()
             };
-            (format!("n{id}"), answer)
+            (name(*id), answer)
         };
         proven_removal(NodeId(own), CLUSTER, &of(known, &[]), &says.iter().map(answer).collect())
     }
@@ -160,6 +178,28 @@ mod tests {
     fn a_cluster_whose_members_are_all_others_proves_nothing() {
         let others = of(&[4, 5, 6], &[1, 2, 3]);
         check_unproven(&heard(3, &[1, 2, 3], &[4, 5, 6], Some(&others)));
+    }
+
+    #[test]
+    fn voters_that_took_the_names_of_the_known_ones_confirm_in_their_place() {
+        let (proven, known) = (Removal::Proven(LogIndex(9)), [1, 2, 3, 4, 5]);
+        let replaced = of(&[11, 12, 13], &known);
+        assert_eq!(heard(5, &known, &[11, 12], Some(&replaced)), proven);
+        check_unproven(&heard(5, &known, &[11], Some(&replaced)));
+        assert_eq!(heard(5, &known, &[11], Some(&of(&[11], &known))), proven);
+        // A quorum of strangers does not outvote them.
+        let grown = of(&[11, 12, 6, 7, 8], &known);
+        check_unproven(&heard(5, &known, &[11, 6, 7, 8], Some(&grown)));
+        assert_eq!(heard(5, &known, &[11, 12, 6], Some(&grown)), proven);
+        // Nor do they outvote a known voter that is still a member.
+        check_unproven(&heard(5, &known, &[12, 13], Some(&of(&[1, 12, 13], &[2, 3, 4, 5]))));
+    }
+
+    #[test]
+    fn a_known_name_counts_only_from_the_address_of_that_name() {
+        let mut claimed = of(&[6], &[1, 2, 3]);
+        claimed.voters.get_mut(&NodeId(6)).unwrap().name = name(1);
+        check_unproven(&heard(3, &[1, 2, 3], &[6], Some(&claimed)));
     }
 
     #[test]
