@@ -5,7 +5,7 @@
 //! configuration's voters confirms it and, of the voters that the node knows and that are still members, most do. If none of them
 //! is, the voters that have taken their names stand in for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::HelloAnswer;
 use crate::raft::Configuration;
@@ -62,9 +62,17 @@ pub fn proven_removal(
         .collect();
     let others: Vec<&str> =
         known.other_voters(own).filter_map(|id| Some(known.member(id)?.name.as_str())).collect();
+    let present = removed.configuration.as_ref().unwrap_or(known);
+    let silent: BTreeSet<&str> = present
+        .other_voters(own)
+        .filter(|id| !words.contains_key(id))
+        .filter_map(|id| Some(present.member(id)?.name.as_str()))
+        .collect();
+    let awaited =
+        if silent.is_empty() { "those members".to_owned() } else { Vec::from_iter(silent).join(", ") };
     Removal::Unproven(format!(
         "{} reports that entry {} removed this node from cluster {cluster}, but a majority of the other \
-         known voters ({}) has not confirmed it; the data is left untouched: start those members or, if the \
+         known voters ({}) has not confirmed it; the data is left untouched: start {awaited} or, if the \
          removal is correct, stop this node, move its data directory away and restart it",
         said.join(", "),
         removed.index.0,
@@ -192,7 +200,8 @@ mod tests {
         check_unproven(&heard(5, &known, &[11, 6, 7, 8], Some(&grown)));
         assert_eq!(heard(5, &known, &[11, 12, 6], Some(&grown)), proven);
         // Nor do they outvote a known voter that is still a member.
-        check_unproven(&heard(5, &known, &[12, 13], Some(&of(&[1, 12, 13], &[2, 3, 4, 5]))));
+        let waits = heard(5, &known, &[12, 13], Some(&of(&[1, 12, 13], &[2, 3, 4, 5])));
+        assert!(matches!(&waits, Removal::Unproven(why) if why.contains("start n1 or")), "{waits:?}");
     }
 
     #[test]
