@@ -168,7 +168,8 @@ fn advise_on_pod(
         Trouble::Unscheduled if can_spare_volume => format!(
             "Pod {name} is not scheduled, and {describe} shows why. Only if its volume is bound to a node that is gone for good, \
              replace the volume with {} and {delete}",
-            view.kubectl(&format!("delete pvc {claims}")),
+            // kubectl waits by name, and would wait forever for the claim that the StatefulSet creates in its place.
+            view.kubectl(&format!("delete pvc {claims} --wait=false")),
         ),
         Trouble::Unscheduled => format!(
             "Pod {name} is not scheduled, and {describe} shows why. Keep its claim: the other voters are not known to have a quorum"

@@ -233,7 +233,7 @@ fn the_pod_of_a_dead_node_is_freed_first_and_its_claim_deleted_only_with_a_quoru
 
     release.view.pods[1].process = MemberProcess::Down;
     release.view.pods[1].pod.node.clear();
-    assert!(release.advice("kv-1").contains("`kubectl delete pvc data-kv-1 -n ns`"));
+    assert!(release.advice("kv-1").contains("`kubectl delete pvc data-kv-1 --wait=false -n ns`"));
     release.view.pods[2].loses_volume = true;
     assert!(release.advice("kv-1").contains("Keep its claim"));
     release.view.pods[2].loses_volume = false;
