@@ -167,6 +167,28 @@ fn a_removed_learner_that_comes_back_with_its_old_disk_is_refused_and_sets_it_as
 }
 
 #[test]
+fn a_node_whose_peers_were_all_removed_names_them_and_keeps_its_data() {
+    let mut cluster = Cluster::start_with(3, &["--admit=anyone"]);
+    cluster.ready();
+    let before = id(&cluster.nodes[2]);
+    cluster.nodes[2].kill();
+    cluster.insist(&["member", "remove", &before], &["was removed permanently"]);
+    let later = cluster.prepare_later(&[0, 1], &["--join=auto"]);
+    cluster.nodes[later].start();
+    cluster.settled(&["1", "2", "4"]);
+    for at in 0..2 {
+        cluster.insist(&["member", "remove", &id(&cluster.nodes[at])], &["was removed permanently"]);
+        // `kuberaft etcd` has no such flag as --join.
+        assert!(cluster.nodes[at].gives_reason("was removed from cluster").contains("KUBERAFT_JOIN=always"));
+    }
+
+    cluster.nodes[2].start();
+    cluster.nodes[2].gives_reason("which were removed or lost their data: 1, 2.");
+    assert_eq!(id(&cluster.nodes[2]), before);
+    assert!(!cluster.nodes[2].data().join("data.removed").exists());
+}
+
+#[test]
 fn of_two_processes_with_one_name_the_second_is_refused() {
     let mut cluster = Cluster::start_with(3, &["--election-timeout=150ms", "--heartbeat-interval=30ms"]);
     let second =

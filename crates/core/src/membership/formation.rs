@@ -358,7 +358,7 @@ impl RoundView<'_> {
             JoinPolicy::Always => self.join(own),
             JoinPolicy::Auto | JoinPolicy::Wait => Decision::StayOut(format!(
                 "this node was removed from cluster {own} and its data was set aside; to rejoin, start it \
-                 with --join always, or add it with `{}`",
+                 with --join always (KUBERAFT_JOIN=always under `kuberaft etcd`), or add it with `{}`",
                 self.add_command(own)
             )),
         }

@@ -97,8 +97,7 @@ impl PlaceInquiry {
                 Removal::Unproven(why) => {
                     (doubts.warning, doubts.problem.lost) = (Some(why.clone()), Some(why));
                 }
-                Removal::Unheard if found.silent.is_empty() => {}
-                Removal::Unheard => doubts.problem.lost = Some(format!("no answer{}", found.silence())),
+                Removal::Unheard => doubts.problem.lost = missing_voters(own, &query.known, found),
             }
             if query.rejoins {
                 doubts.rejoins_through = forgotten_by(cluster_id, &found.answers);
@@ -120,4 +119,29 @@ impl PlaceInquiry {
         let addresses = voters.filter_map(|member| Some((member.name.clone(), member.peer_addr.clone()?)));
         self.claimed = addresses.take(CLAIMED_MAX).collect();
     }
+}
+
+/// Says who is silent, and at which voters' addresses other nodes respond.
+fn missing_voters(own: NodeId, known: &Configuration, found: &Round) -> Option<String> {
+    let mut replaced: Vec<&str> = known
+        .other_voters(own)
+        .filter_map(|id| {
+            let name = &known.member(id)?.name;
+            (found.answers.get(name)?.node_id != id).then_some(name.as_str())
+        })
+        .collect();
+    replaced.sort_unstable();
+    let mut parts = Vec::new();
+    if !found.silent.is_empty() {
+        parts.push(format!("no answer{}", found.silence()));
+    }
+    if !replaced.is_empty() {
+        // From here, a cluster that has moved on looks like one whose other members lost their disks.
+        parts.push(format!(
+            "other nodes respond in place of these voters, which were removed or lost their data: {}. If this node was \
+             removed too, stop it and move its data directory away; otherwise keep it, since `kuberaft recover` may need it",
+            replaced.join(", ")
+        ));
+    }
+    (!parts.is_empty()).then(|| parts.join("; "))
 }
