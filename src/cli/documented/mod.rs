@@ -17,8 +17,15 @@ use super::{Cli, CliError};
 use crate::plant::Planted;
 
 /// Add a release here after recording it.
-const RELEASES: [&str; 6] =
-    ["0.1.0/d7f9d58", "0.1.0/c044eec", "0.1.0/68e99d8", "0.1.0/542dbfd", "0.1.1/63e98ed1", "0.1.2/f7ae5c32"];
+const RELEASES: [&str; 7] = [
+    "0.1.0/d7f9d58",
+    "0.1.0/c044eec",
+    "0.1.0/68e99d8",
+    "0.1.0/542dbfd",
+    "0.1.1/63e98ed1",
+    "0.1.2/f7ae5c32",
+    "0.1.3/30c8a0f1",
+];
 
 /// Values for a placeholder such as `ID` or `$before`. The flag has to accept one of them.
 const SAMPLES: [&str; 7] = ["1", "1s", "a:1", "00000000000000ab", "10s ago", "bash", "no-flush"];

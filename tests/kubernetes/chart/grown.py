@@ -15,7 +15,7 @@ from scaled import ROOT, Failed, Release, api_server, output, script, tool
 
 COMPONENTS = ("backup", "archive")
 # The charts 0.1.1 and 0.1.2. The latter creates the claims with a hook.
-RELEASED = ("63e98ed1", "f7ae5c32")
+RELEASED = ("63e98ed1", "f7ae5c32", "30c8a0f1")
 CLASS = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "elastic"},
          "provisioner": "example.org/none", "allowVolumeExpansion": True}
 

@@ -18,9 +18,8 @@ from .rows import expect
 from .test_pods import wipe
 from .test_upgrade import images, is_rolled_out
 
-RELEASED = "f7ae5c32"
-# Of the data directory: the newest that the release reads, and the one that a finalized upgrade gives it.
-RELEASED_FORMAT, FORMAT = 9, 10
+RELEASED = "30c8a0f1"
+RELEASED_LEVEL = 10
 TEST_LEVEL = 1000
 HERE = Path(__file__).parent
 
@@ -76,17 +75,17 @@ def rollback_states(cluster):
 
 
 def refusal(cluster):
-    """The pod whose member has exited with code 1 more than once, and the message in its status."""
+    """The pod whose member has exited with code 5 more than once, and the message in its status."""
     for pod in cluster.pods().values():
         for container in pod.found["status"].get("containerStatuses", []):
             ended = container["lastState"].get("terminated", {})
-            if ended.get("exitCode") == 1 and container["restartCount"] >= 2:
+            if ended.get("exitCode") == 5 and container["restartCount"] >= 2:
                 return pod.name, ended.get("message", "")
     return None
 
 
-def names_formats(text):
-    return f"has format {FORMAT}, but this version reads {RELEASED_FORMAT}" in text
+def names_levels(text):
+    return any(f"level {TEST_LEVEL}" in line and f"level {RELEASED_LEVEL}" in line for line in text.splitlines())
 
 
 def roll_back_too_late(test):
@@ -95,8 +94,8 @@ def roll_back_too_late(test):
     with test.measured("too-late") as measured:
         cluster.helm("rollback", RELEASE, "1")
         pod, message = cluster.until("the old version's refusal", lambda: refusal(cluster))
-        cluster.wait_for("the reason in the log", lambda: names_formats(cluster.kubectl("logs", pod, check=False)))
-        expect(names_formats(message), f"the status does not name both formats: {message}")
+        cluster.wait_for("the reason in the log", lambda: names_levels(cluster.kubectl("logs", pod, check=False)))
+        expect(names_levels(message), f"the status does not name both levels: {message}")
         hit = [name for name, start in cluster.starts().items() if start != before[name]]
         expect(hit == [pod], f"the late rollback reached {hit}")
         cluster.exec(cluster.leader(), "put", "still", "serving")
