@@ -10,9 +10,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
 spec:
   podSelector:
     matchLabels:
@@ -50,9 +50,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
 spec:
   # One at a time at every size, so that scaling needs no other number.
   maxUnavailable: 1
@@ -72,9 +72,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
 ---
 # Source: kuberaft/templates/peer-secret.yaml
 # Filled once, by the first member. Rendered without data, so that no upgrade changes what is in it. A release that is
@@ -88,9 +88,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
     app.kubernetes.io/component: peer-secret
 ---
 # Source: kuberaft/templates/latch.yaml
@@ -104,9 +104,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
     app.kubernetes.io/component: latch
 ---
 # Source: kuberaft/templates/rbac.yaml
@@ -118,9 +118,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -190,9 +190,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -212,9 +212,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
     app.kubernetes.io/component: peers
 spec:
   clusterIP: None
@@ -238,9 +238,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
     app.kubernetes.io/component: client
 spec:
   type: ClusterIP
@@ -266,9 +266,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
     app.kubernetes.io/component: leader
 spec:
   selector:
@@ -289,9 +289,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.1.4"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.3
+    helm.sh/chart: kuberaft-0.1.4
     app.kubernetes.io/component: member
   annotations:
     kuberaft.io/chart-replica-count: "3"
@@ -328,7 +328,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: kuberaft
-          image: ghcr.io/kuberaft/kuberaft:0.1.3
+          image: ghcr.io/kuberaft/kuberaft:0.1.4
           imagePullPolicy: IfNotPresent
           args: [serve]
           # A first process loses SIGTERM while it is being loaded. This takes as long as that, unlike a sleep of whole seconds.
