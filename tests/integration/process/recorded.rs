@@ -17,7 +17,7 @@ use super::released::converge;
 use crate::harness::{Cluster, Node, fail, is_quick, succeed};
 
 /// Add a folder here after recording it.
-const RECORDED: [&str; 10] = [
+const RECORDED: [&str; 11] = [
     "0.1.0/68e99d8-three-nodes",
     "0.1.0/format-7-three-nodes",
     "0.1.0/level-5-three-nodes",
@@ -28,6 +28,7 @@ const RECORDED: [&str; 10] = [
     "0.1.1/level-9-three-nodes",
     "0.1.2/f7ae5c32-three-nodes",
     "0.1.3/level-10-three-nodes",
+    "0.1.3/30c8a0f1-three-nodes",
 ];
 const ROOT: &str = "--user=root:root-sesame";
 
@@ -215,6 +216,7 @@ fn the_recorded_followers_keep_their_phase_and_are_promoted() {
     check_follower("0.1.0/542dbfd-follower.tar.gz");
     check_follower("0.1.1/63e98ed1-follower.tar.gz");
     check_follower("0.1.2/f7ae5c32-follower.tar.gz");
+    check_follower("0.1.3/30c8a0f1-follower.tar.gz");
 }
 
 fn check_follower(name: &str) {
