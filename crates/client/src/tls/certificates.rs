@@ -19,13 +19,19 @@ use crate::input;
 
 /// What does the cryptography, for all of them.
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(ring_provider())
+}
+
+// Not `expect`: a program that depends on this crate may have an earlier rustls.
+#[allow(deprecated, reason = "the alternative, aws-lc, would make every build need more tools and time")]
+pub(super) fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 /// Has HTTP clients of libraries, which make their own TLS settings, use the same cryptography.
 pub fn use_ring() {
     // Fails only if it is set already.
-    let _ = ring::default_provider().install_default();
+    let _ = ring_provider().install_default();
 }
 
 /// A certificate with its key, and when it ends.

@@ -83,7 +83,7 @@ impl PortSettings {
 
     /// The client port's cryptography and versions. As in Go, the suites of TLS 1.3 cannot be chosen.
     pub(super) fn protocol(&self) -> (Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>) {
-        let mut provider = ring::default_provider();
+        let mut provider = super::certificates::ring_provider();
         let is_listed = |suite| self.cipher_suites.iter().any(|name| is_named(suite, name));
         provider
             .cipher_suites

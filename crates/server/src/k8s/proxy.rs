@@ -27,7 +27,7 @@ fn choose_proxy(config: &mut Config, variable: impl Fn(&str) -> Option<String>) 
     let host = config.cluster_url.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     let excluded = either("NO_PROXY").unwrap_or_default();
-    let matcher = Matcher::builder().https(proxy.as_str()).no(excluded.as_str()).build();
+    let matcher = Matcher::builder().https(proxy.as_str()).no(excluded.as_str()).build_lossy();
     let is_used = !is_local && excluded.trim() != "*" && matcher.intercept(&config.cluster_url).is_some();
     let url = if proxy.contains("://") { proxy } else { format!("http://{proxy}") };
     config.proxy_url = url.parse().ok().filter(|_| is_used);
