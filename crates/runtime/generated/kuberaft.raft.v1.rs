@@ -198,6 +198,34 @@ pub struct TrafficReport {
     #[prost(string, tag = "1")]
     pub json: ::prost::alloc::string::String,
 }
+/// The first key in the queue of a lock or an election.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub create_revision: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HoldsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub route: ::core::option::Option<Route>,
+    #[prost(message, repeated, tag = "2")]
+    pub granted: ::prost::alloc::vec::Vec<HeldKey>,
+    /// The receiver's calls shall leave this key alone.
+    #[prost(message, optional, tag = "3")]
+    pub asked: ::core::option::Option<HeldKey>,
+}
+/// Both are about `asked`. If neither is set, the key may still be deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HoldsResponse {
+    /// No call at any member will delete it.
+    #[prost(bool, tag = "1")]
+    pub is_granted: bool,
+    /// No call at the receiver will.
+    #[prost(bool, tag = "2")]
+    pub is_spared: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Report {
     /// One object of GET /v1/cluster/events, without `name` and `node_id`. At most 64 KiB.
@@ -788,6 +816,7 @@ pub mod peer_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -1095,6 +1124,28 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kuberaft.raft.v1.Peer", "Traffic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Tells the receiver which locks the sender has granted, or asks whether a call there may still delete a holder's key.
+        pub async fn holds(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HoldsRequest>,
+        ) -> std::result::Result<tonic::Response<super::HoldsResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::transport::codec::ExactCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kuberaft.raft.v1.Peer/Holds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kuberaft.raft.v1.Peer", "Holds"));
+            self.inner.unary(req, path, codec).await
+        }
         /// A member whose data is damaged asks how sound the receiver is. In this and the next two, `to` may be 0.
         pub async fn consult(
             &mut self,
@@ -1177,6 +1228,7 @@ pub mod peer_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
@@ -1239,6 +1291,11 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ObserveRequest>,
         ) -> std::result::Result<tonic::Response<super::TrafficReport>, tonic::Status>;
+        /// Tells the receiver which locks the sender has granted, or asks whether a call there may still delete a holder's key.
+        async fn holds(
+            &self,
+            request: tonic::Request<super::HoldsRequest>,
+        ) -> std::result::Result<tonic::Response<super::HoldsResponse>, tonic::Status>;
         /// A member whose data is damaged asks how sound the receiver is. In this and the next two, `to` may be 0.
         async fn consult(
             &self,
@@ -1759,6 +1816,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrafficSvc(inner);
+                        let codec = crate::transport::codec::ExactCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kuberaft.raft.v1.Peer/Holds" => {
+                    #[allow(non_camel_case_types)]
+                    struct HoldsSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::HoldsRequest>
+                    for HoldsSvc<T> {
+                        type Response = super::HoldsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HoldsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::holds(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HoldsSvc(inner);
                         let codec = crate::transport::codec::ExactCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -63,6 +63,7 @@ mod reclaim;
 mod recorded;
 mod recover;
 mod released;
+mod repeated_lock;
 mod report;
 mod rolled_back;
 mod scripting;

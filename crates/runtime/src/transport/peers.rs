@@ -86,6 +86,8 @@ struct PeerLink {
     member: bool,
     /// Each incoming stream from this node holds a receiver, and ends when the link is dropped.
     contacts: watch::Sender<()>,
+    /// Each incoming stream holds a clone.
+    streams: Arc<()>,
     heard: HeardBulletin,
 }
 
@@ -250,7 +252,15 @@ impl Peers {
         let metrics = &self.0.context.metrics;
         let refusals = metrics.raft_messages_refused_total.with_label_values(&[&link.label]);
         let bytes = metrics.etcd_network_peer_received_bytes_total.with_label_values(&[&link.label]);
-        Contact { peers: self.clone(), id, drops, refusals, bytes, heard: Arc::clone(&link.heard), link_gone }
+        let heard = Arc::clone(&link.heard);
+        let stream = Arc::clone(&link.streams);
+        Contact { peers: self.clone(), id, drops, refusals, bytes, heard, link_gone, _stream: stream }
+    }
+
+    /// Returns whether a node has opened a new stream while its earlier one may still deliver messages.
+    pub(super) fn has_stale_stream(&self) -> bool {
+        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        links.values().map(|link| Arc::strong_count(&link.streams) - 1).any(|streams| streams > 1)
     }
 }
 
@@ -282,6 +292,7 @@ impl PeerLinks {
             failed_snapshots: Arc::default(),
             member: false,
             contacts,
+            streams: Arc::default(),
             heard: Arc::default(),
         }
     }
@@ -335,6 +346,7 @@ pub(super) struct Contact {
     heard: HeardBulletin,
     /// Taken only when dropped.
     link_gone: Option<watch::Receiver<()>>,
+    _stream: Arc<()>,
 }
 
 impl Contact {

@@ -65,6 +65,7 @@ pub(super) struct PeerServiceState {
     pub(super) witness: WitnessState,
     pub(super) repairs: OnceLock<RepairPort>,
     pub(super) traffic: OnceLock<super::traffic::LocalTraffic>,
+    pub(super) holds: OnceLock<super::holds::LocalHolds>,
     /// One for each member that may be fetching values.
     pub(super) value_reads: Arc<Semaphore>,
     /// Held while something is made durable, so that membership is accepted once.
@@ -96,6 +97,7 @@ impl PeerService {
             witness: WitnessState::default(),
             repairs: OnceLock::new(),
             traffic: OnceLock::new(),
+            holds: OnceLock::new(),
             value_reads: Arc::new(Semaphore::new(MEMBERS_MAX)),
             bootstrap: Mutex::new(bootstrap),
             entered: watch::Sender::new(None),
@@ -474,6 +476,16 @@ impl peer_server::Peer for PeerService {
         let connection = connection(&request);
         let route = request.into_inner().route;
         self.answer("request for the traffic", &sender(route), self.on_traffic(route, &connection).await)
+    }
+
+    async fn holds(
+        &self,
+        request: Request<proto::HoldsRequest>,
+    ) -> Result<Response<proto::HoldsResponse>, Status> {
+        let connection = connection(&request);
+        let request = request.into_inner();
+        let from = sender(request.route);
+        self.answer("request about locks", &from, self.on_holds(request, &connection).await)
     }
 
     type ObserveStream = BoxStream<'static, Result<proto::Report, Status>>;

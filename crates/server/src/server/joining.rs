@@ -30,12 +30,14 @@ use crate::replica::internal::{heed, set_trailing_bytes};
 use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
 use crate::service::internal::{oversight, parts, serve_from};
-use crate::service::{Administration, JoinRules};
+use crate::service::{Administration, JoinRules, Service};
 use crate::storage::data_dir::internal::{recorded_contacts, recorded_repairs};
 use crate::storage::files::OsFiles;
 use crate::storage::state::internal::SledStore;
 use crate::supervision::Spawned;
-use crate::transport::internal::{Witness, member_reports, member_traffic, peers_of, serve_traffic};
+use crate::transport::internal::{
+    Witness, ask_about_holds, member_reports, member_traffic, peers_of, serve_holds, serve_traffic,
+};
 use crate::transport::{
     self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings,
     SurroundingsFuture, bootstrap,
@@ -432,10 +434,7 @@ impl Joining {
                 Arc::new(move || own_reports(Arc::clone(&service)))
             },
         });
-        let own = Arc::clone(service);
-        serve_traffic(&self.peer_service, Box::new(move || Arc::clone(&parts(&own).top).own_traffic()));
-        let others = peers.clone();
-        parts(service).top.gather_traffic_by(Box::new(move |member| member_traffic(others.clone(), member)));
+        self.exchange_questions(service, handle, &peers);
         let others = peers.clone();
         serve_from(
             service,
@@ -449,6 +448,24 @@ impl Joining {
             send_snapshot: Arc::new(move |cut| snapshots.send_snapshot(cut)),
             on_configuration: Box::new(configure),
         }
+    }
+
+    /// Lets the service ask the other members about their traffic and their locks, and respond to them.
+    fn exchange_questions(&self, service: &Arc<Service>, handle: &Handle, peers: &Peers) {
+        let own = Arc::clone(service);
+        serve_traffic(&self.peer_service, Box::new(move || Arc::clone(&parts(&own).top).own_traffic()));
+        let others = peers.clone();
+        parts(service).top.gather_traffic_by(Box::new(move |member| member_traffic(others.clone(), member)));
+
+        let queues = Arc::clone(&parts(service).queues);
+        serve_holds(&self.peer_service, Box::new(move |request| queues.on_holds(request)));
+        let others = peers.clone();
+        let handle = handle.clone();
+        parts(service).queues.ask_members_by(Box::new(move |request| {
+            let status = handle.status();
+            let is_committed = status.configuration_index <= status.commit_index;
+            ask_about_holds(&others, &status.configuration, is_committed, request)
+        }));
     }
 }
 

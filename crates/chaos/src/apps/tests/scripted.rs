@@ -58,6 +58,59 @@ async fn a_call_that_fails_at_a_cut_off_member_leaves_the_queue_unless_it_was_re
     }
 }
 
+async fn versions_in_queue(store: &Store) -> Vec<u64> {
+    store.list("job/").await.unwrap().entries.iter().map(|entry| entry.version).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_that_repeats_its_call_keeps_its_key_unless_a_silent_member_could_delete_it() {
+    // Member 1 grants the lock. Some members then restart, and one may stay away.
+    let cases: [(&[usize], Option<Health>, u64); 7] = [
+        (&[], None, 1),
+        (&[], Some(Health::Down), 1),
+        (&[], Some(Health::Hung), 1),
+        (&[], Some(Health::CutOff), 1),
+        (&[2], Some(Health::Down), 1),
+        (&[0, 1, 2], None, 1),
+        (&[0, 2], Some(Health::CutOff), 2),
+    ];
+    for path in ["lock/lock", "election/campaign"] {
+        for (restarted, absence, version) in cases {
+            let (world, [store, ..]) = start();
+            let holder = store.session(10 * TTL).await.unwrap();
+            assert!(etcd(&world, path, 1, &holder, 3).await);
+            for member in restarted {
+                sleep(SECOND).await;
+                world.set_member(*member, Health::Down);
+                world.set_member(*member, Health::Up);
+            }
+            sleep(SECOND).await;
+            world.set_member(1, absence.unwrap_or_default());
+            for member in [2, 0] {
+                assert!(etcd(&world, path, member, &holder, 9).await);
+            }
+            assert_eq!(versions_in_queue(&store).await, [version], "{path} {restarted:?} {absence:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_call_that_gives_up_around_its_retry_never_releases_the_lock() {
+    // The earlier call ends at 3 s. Its delete is sent before, while or after the retry asks its member.
+    for retry_at_ms in (2_850..3_100).step_by(5) {
+        let (world, [store, ..]) = start();
+        let (holder, waiter) = (store.session(TTL).await.unwrap(), store.session(TTL).await.unwrap());
+        let guard = holder.lock("job").await.unwrap();
+        let retry = async {
+            sleep(Duration::from_millis(retry_at_ms)).await;
+            tokio::join!(guard.unlock(), etcd(&world, "lock/lock", 2, &waiter, 9)).1
+        };
+        assert!(tokio::join!(etcd(&world, "lock/lock", 1, &waiter, 3), retry).1);
+        sleep(SECOND).await;
+        assert_eq!(versions_in_queue(&store).await.len(), 1, "{retry_at_ms}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_waiting_call_outlasts_an_earlier_or_later_one_that_gives_up() {
     for delays in [[0, 1], [1, 0]] {

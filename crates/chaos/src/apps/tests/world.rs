@@ -9,6 +9,7 @@ use kuberaft_node::api::http::internal::MemoryPort;
 use kuberaft_node::driver::internal::MemoryCluster;
 use kuberaft_node::service::internal::{oversight, parts, plant_leaving_by_creation};
 use kuberaft_node::service::{Service, ServiceSettings};
+use kuberaft_node::transport::internal::{HoldSafety, HoldsRequest, HoldsResponses};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -83,7 +84,7 @@ impl World {
         }
     }
 
-    pub(super) fn set(&self, faults: Faults) {
+    pub(super) fn set(self: &Arc<Self>, faults: Faults) {
         self.faults.send_replace(faults);
         for (at, member) in locked(&self.members).iter_mut().enumerate() {
             if faults.members[at] == Health::Down {
@@ -94,12 +95,32 @@ impl World {
                 if self.bug == Some(Bug::EndedCallDeletesItsKey) {
                     plant_leaving_by_creation(&parts(&service).queues);
                 }
+                let world = Arc::clone(self);
+                parts(&service).queues.ask_members_by(Box::new(move |request| world.ask_others(at, request)));
                 *member = Some((Arc::clone(&service), MemoryPort::new(&service)));
             }
         }
     }
 
-    pub(super) fn set_member(&self, member: usize, health: Health) {
+    fn ask_others(self: &Arc<Self>, sender: usize, request: &HoldsRequest) -> HoldsResponses {
+        let ask = |receiver: usize| {
+            let world = Arc::clone(self);
+            let request = request.clone();
+            Box::pin(async move {
+                sleep(Duration::from_millis(2)).await;
+                let is_reached = |faults: &Faults| {
+                    faults.members[sender] == Health::Up
+                        && matches!(faults.members[receiver], Health::Up | Health::Down)
+                };
+                world.faults.subscribe().wait_for(is_reached).await.unwrap();
+                let member = locked(&world.members)[receiver].clone();
+                member.map_or(HoldSafety::Unsure, |(service, _)| parts(&service).queues.on_holds(request))
+            }) as _
+        };
+        (0..3).filter(|member| *member != sender).map(ask).collect()
+    }
+
+    pub(super) fn set_member(self: &Arc<Self>, member: usize, health: Health) {
         let mut faults = *self.faults.borrow();
         faults.members[member] = health;
         self.set(faults);

@@ -18,6 +18,7 @@ use crate::service::meters::MeterOps;
 use crate::service::promotion::PromotionOps;
 use crate::service::proposals::ProposalOps;
 use crate::service::queue::QueueOps;
+use crate::service::queue::holds::Holds;
 use crate::service::top::TopOps;
 use crate::service::users::UserOps;
 use crate::service::watch::WatchOps;
@@ -108,9 +109,11 @@ impl Parts {
         let queues = Arc::new(QueueOps {
             local: local.clone(),
             audit: audit.clone(),
+            following: following.clone(),
             keys: keys.clone(),
             leasing: leasing.clone(),
             watches: watches.clone(),
+            holds: Holds::default(),
             #[cfg(feature = "fuzzing")]
             leaves_by_creation: false.into(),
         });

@@ -17,7 +17,7 @@ use crate::kv::{
 };
 use crate::service::random::random_id;
 use crate::service::{ErrorCode, Permit, RequestError, RequestFailure};
-use crate::source::SourceConnection;
+use crate::source::{SourceConnection, SourceKind};
 use crate::traffic::RequestStage;
 use crate::types::{Consistency, LeaseId, LogIndex, Revision};
 
@@ -163,6 +163,13 @@ impl FollowOps {
             let view = follower.replica.access();
             view.access().follow().following().is_some() || !self.local.knows_access()
         })
+    }
+
+    /// Returns whether writes go to a source that is not known to be etcd.
+    pub(in crate::service) async fn may_follow_kuberaft(&self, deadline: Instant) -> bool {
+        let Some(follower) = self.follower() else { return false };
+        let kind = async { follower.source.connect(None).await?.kind().await };
+        !matches!(timeout_at(deadline, kind).await, Ok(Ok(SourceKind::Etcd | SourceKind::Etcd35)))
     }
 
     /// Waits until this member has all that the source has acknowledged.

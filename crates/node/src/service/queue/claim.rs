@@ -2,7 +2,8 @@
 //!
 //! All calls with one lease share a key, and any write of a call that has ended may arrive after its retry has succeeded. So:
 //!
-//! - Each call writes the key, and succeeds only if that write is the latest when the key is first in the queue.
+//! - A call writes the key, and succeeds only if that write is the latest when the key is first in the queue. Only a
+//!   holder's repeated call does without the write (`holds.rs`).
 //! - A call that ends otherwise deletes the key only if its write is still the latest.
 //! - A call that finds the key first in the queue never deletes it, because its client may already hold the lock.
 
@@ -15,9 +16,10 @@ use smallvec::smallvec;
 
 #[cfg(not(feature = "fuzzing"))]
 use self::unchanged as still_own;
-use super::QueueOps;
+use super::holds::ClaimEntry;
 #[cfg(feature = "fuzzing")]
 use super::planted::still_own;
+use super::{QueueOps, queue};
 use crate::driver::WriteOutcome;
 use crate::kv::{
     Command, Compare, CompareTarget, IdempotencyKey, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row,
@@ -29,6 +31,9 @@ use crate::types::Revision;
 
 /// A member that is cut off tries to leave the queue for at least so long. After that, the place ends with its lease.
 const PATIENCE: Duration = Duration::from_hours(1);
+
+/// A delete that was given up has arrived by then, or its stream has ended.
+const DELETE_LIFETIME: Duration = Duration::from_mins(10);
 
 /// A call's write of its key.
 #[derive(Clone, Copy)]
@@ -45,23 +50,26 @@ pub(super) fn unchanged(_: &QueueOps, written: Written) -> CompareTarget {
 
 /// One call's hold on its key. It leaves the queue when it is dropped.
 pub(super) struct Claim {
-    writer: KeyWriter,
+    writer: Arc<KeyWriter>,
     written: Option<Written>,
     /// A later write, whose outcome is unknown.
     pending: Option<Command>,
 }
 
-#[derive(Clone)]
 struct KeyWriter {
     queues: Arc<QueueOps>,
     permit: Permit,
+    queue: Keys,
     key: Bytes,
+    entry: ClaimEntry,
 }
 
 impl Claim {
-    pub(super) fn new(queues: &Arc<QueueOps>, permit: &Permit, key: Bytes) -> Self {
-        let writer = KeyWriter { queues: Arc::clone(queues), permit: permit.clone(), key };
-        Self { writer, written: None, pending: None }
+    pub(super) fn new(queues: &Arc<QueueOps>, permit: &Permit, name: &[u8], key: Bytes) -> Self {
+        let entry = ClaimEntry::new(queues, key.clone());
+        let writer =
+            KeyWriter { queues: Arc::clone(queues), permit: permit.clone(), queue: queue(name), key, entry };
+        Self { writer: Arc::new(writer), written: None, pending: None }
     }
 
     /// Returns `None` if the key exists.
@@ -100,7 +108,7 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         if self.written.is_some() || self.pending.is_some() {
-            tokio::spawn(self.writer.clone().leave(self.written, self.pending.take()));
+            tokio::spawn(Arc::clone(&self.writer).leave(self.written, self.pending.take()));
         }
     }
 }
@@ -122,13 +130,25 @@ impl KeyWriter {
         self.queues.keys.write(&self.permit, command.clone(), self.queues.local.step_deadline()).await
     }
 
-    async fn leave(self, mut written: Option<Written>, pending: Option<Command>) {
+    async fn leave(self: Arc<Self>, mut written: Option<Written>, pending: Option<Command>) {
         if let Some(command) = pending {
             written = self.insist(&command).await.and_then(|result| self.written(&result));
         }
-        if let Some(written) = written.filter(|written| !written.may_be_held) {
-            let delete = smallvec![Op::Delete(Keys::One(self.key.clone()))];
-            self.insist(&self.only_if(still_own(&self.queues, written), delete).into()).await;
+        let Some(written) = written.filter(|written| !written.may_be_held) else { return };
+        let mut delete = smallvec![Op::Delete(Keys::One(self.key.clone()))];
+        // The source's members grant a repeated call without asking those of a secondary, so the first key must stay.
+        if self.queues.following.may_follow_kuberaft(self.queues.local.step_deadline()).await {
+            let target = CompareTarget::CreateRevision(written.created.prev());
+            let is_first = Compare { keys: self.queue.clone(), relation: Relation::Greater, target };
+            let unless_first = Txn { compares: smallvec![is_first], success: Ops::new(), failure: delete };
+            delete = smallvec![Op::Txn(Box::new(unless_first))];
+        }
+        if !self.entry.begin_delete(written.created) {
+            return;
+        }
+        if self.insist(&self.only_if(still_own(&self.queues, written), delete).into()).await.is_none() {
+            // The last attempt may still be on its way, so the entry stays.
+            tokio::time::sleep(DELETE_LIFETIME).await;
         }
     }
 

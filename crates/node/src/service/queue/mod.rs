@@ -2,6 +2,7 @@
 //! its lease, and the oldest key has the lock. So clients that wait here and those that wait by themselves share a queue.
 
 mod claim;
+pub(super) mod holds;
 #[cfg(feature = "fuzzing")]
 pub(super) mod planted;
 
@@ -12,7 +13,9 @@ use bytes::Bytes;
 use smallvec::smallvec;
 
 use self::claim::Claim;
+use self::holds::Holds;
 use super::audit::AuditOps;
+use super::follow::FollowOps;
 use super::keys::KeyOps;
 use super::leases::LeaseOps;
 use super::local::LocalReplica;
@@ -21,6 +24,7 @@ use super::{ErrorCode, Permit, RequestError};
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
 };
+use crate::transport::internal::HeldKey;
 use crate::types::{Consistency, LeaseId, Revision, RowRevision};
 
 /// A client without a lease gets one that lives this long, in seconds, and is not renewed.
@@ -74,9 +78,11 @@ fn oldest(name: &[u8], limit: u64) -> RangeRequest {
 pub struct QueueOps {
     pub(super) local: Arc<LocalReplica>,
     pub(super) audit: Arc<AuditOps>,
+    pub(super) following: Arc<FollowOps>,
     pub(super) keys: Arc<KeyOps>,
     pub(super) leasing: Arc<LeaseOps>,
     pub(super) watches: Arc<WatchOps>,
+    pub(super) holds: Holds,
     #[cfg(feature = "fuzzing")]
     pub(super) leaves_by_creation: std::sync::atomic::AtomicBool,
 }
@@ -100,25 +106,58 @@ impl QueueOps {
             lease => lease,
         };
         let key = Bytes::from([name, b"/", format!("{:x}", lease.0).as_bytes()].concat());
+        let created = self.take_turn(permit, name, &key, lease, value).await?;
+        self.note_grant(HeldKey { key: key.clone(), create_revision: created });
+        Ok(QueuePlace { key, created, lease })
+    }
+
+    /// Returns the revision at which `key` was created, once it is first in the queue and no earlier call can delete it.
+    async fn take_turn(
+        self: &Arc<Self>,
+        permit: &Permit,
+        name: &[u8],
+        key: &Bytes,
+        lease: LeaseId,
+        value: Option<Bytes>,
+    ) -> Result<Revision, QueueError> {
         let put = |value| Op::Put { key: key.clone(), value, lease: Some(lease) };
-        let mut claim = Claim::new(self, permit, key.clone());
+        let mut claim = Claim::new(self, permit, name, key.clone());
         let mut found = None::<Row>;
+        let mut secured = None::<Revision>;
         loop {
             let written = match &found {
                 None => claim.create(put(Some(value.clone().unwrap_or_default()))).await?,
-                Some(row) => claim.take_over(row, put(value.clone()), oldest(name, 1)).await?,
+                Some(row) if secured == Some(row.create_revision()) => {
+                    claim.keep();
+                    return Ok(row.create_revision());
+                }
+                Some(row) => {
+                    let is_first = self.before(permit, name, row.create_revision()).await?.is_none();
+                    if is_first && row.lease() == lease && self.may_stay(permit, row, value.as_ref()).await? {
+                        // A delete may be in the log already. The next attempt to create the key is applied after it.
+                        secured = Some(row.create_revision());
+                        found = None;
+                        continue;
+                    }
+                    match claim.take_over(row, put(value.clone()), oldest(name, 1)).await {
+                        // A full store takes no write, but the key that is there can wait for its turn.
+                        Err(error) if error.code() == ErrorCode::NoSpace && !is_first => {
+                            self.wait_for_turn(permit, name, row.create_revision()).await?;
+                            None
+                        }
+                        written => written?,
+                    }
+                }
             };
             let Some(written) = written else {
-                found = self.read(permit, &key).await?;
+                found = self.read(permit, key).await?;
                 continue;
             };
             if !written.may_be_held {
-                while let Some((before, revision)) = self.before(permit, name, written.created).await? {
-                    self.next_change(permit, before, revision).await?;
-                }
-                found = self.read(permit, &key).await?;
+                self.wait_for_turn(permit, name, written.created).await?;
+                found = self.read(permit, key).await?;
                 // The lease may have ended meanwhile. But if another call took the key over and left, this one still waits.
-                if found.is_none() && self.has_expired(permit, &key, lease, written.revision).await? {
+                if found.is_none() && self.has_expired(permit, key, lease, written.revision).await? {
                     claim.keep();
                     return Err(QueueError::Expired);
                 }
@@ -127,8 +166,31 @@ impl QueueOps {
                 }
             }
             claim.keep();
-            return Ok(QueuePlace { key, created: written.created, lease });
+            return Ok(written.created);
         }
+    }
+
+    /// Returns whether a holder's key has the wanted value, and is safe from earlier calls.
+    async fn may_stay(
+        &self,
+        permit: &Permit,
+        row: &Row,
+        value: Option<&Bytes>,
+    ) -> Result<bool, RequestError> {
+        if let Some(value) = value
+            && self.keys.load_value(permit, row.clone(), self.local.step_deadline()).await?.value() != value
+        {
+            return Ok(false);
+        }
+        Ok(self.secure(&HeldKey { key: row.shared_key(), create_revision: row.create_revision() }).await)
+    }
+
+    /// Waits until no key is older than `created`.
+    async fn wait_for_turn(&self, permit: &Permit, name: &[u8], created: Revision) -> Result<(), QueueError> {
+        while let Some((before, revision)) = self.before(permit, name, created).await? {
+            self.next_change(permit, before, revision).await?;
+        }
+        Ok(())
     }
 
     async fn read(&self, permit: &Permit, key: &Bytes) -> Result<Option<Row>, RequestError> {
