@@ -4,6 +4,7 @@ mod measuring;
 
 use std::cmp::Reverse;
 use std::ffi::OsString;
+use std::io::{IsTerminal, stdout};
 use std::os::unix::ffi::OsStrExt;
 
 use clap::{Arg, ArgAction, Args, value_parser};
@@ -36,7 +37,7 @@ Examples:
 const GROUPS_MAX: usize = 10;
 /// Rows for a folder that was opened without being asked for, or that has too many.
 const OPENED_ROWS_MAX: usize = 30;
-/// A folder with more rows than this holds IDs, and not names that somebody looks for.
+/// On a terminal, a folder with more rows than this is folded. It holds IDs, and not names that somebody looks for.
 const UNFOLDED_ROWS_MAX: usize = 100;
 /// Each level scans the keys again.
 const OPENED_LEVELS_MAX: usize = 3;
@@ -113,7 +114,9 @@ pub(super) fn run(args: &DuFlags) -> Result<(), CliError> {
     if args.answer.output == Format::Json {
         return print::json(&usage);
     }
-    let mut lines = lines_below(&usage);
+    // A script may be looking for any of the folders.
+    let unfolded_max = if stdout().is_terminal() { UNFOLDED_ROWS_MAX } else { usize::MAX };
+    let mut lines = lines_below(&usage, unfolded_max);
     lines.push(line(usage.bytes, usage.keys, "(total)"));
     print_table("KEYS", "PREFIX", lines)?;
     if let Some(quota) = &usage.quota {
@@ -196,18 +199,18 @@ fn show_largest(args: &DuFlags) -> Result<(), CliError> {
 /// Bytes, keys, the name, and the lines below it.
 type UsageRow = (u64, u64, String, Vec<[String; 3]>);
 
-fn rows_of(usage: &PrefixUsage) -> Vec<UsageRow> {
+fn rows_of(usage: &PrefixUsage, unfolded_max: usize) -> Vec<UsageRow> {
     let mut rows: Vec<UsageRow> = Vec::new();
     for inner in &usage.prefixes {
         if inner.is_opened {
-            rows.extend(rows_of(inner).into_iter().take(OPENED_ROWS_MAX));
+            rows.extend(rows_of(inner, unfolded_max).into_iter().take(OPENED_ROWS_MAX));
         } else {
-            rows.push((inner.bytes, inner.keys, shown(&inner.prefix.0), lines_below(inner)));
+            rows.push((inner.bytes, inner.keys, shown(&inner.prefix.0), lines_below(inner, unfolded_max)));
         }
     }
     for group in &usage.groups {
         match &group.opened {
-            Some(inner) => rows.extend(rows_of(inner).into_iter().take(OPENED_ROWS_MAX)),
+            Some(inner) => rows.extend(rows_of(inner, unfolded_max).into_iter().take(OPENED_ROWS_MAX)),
             None => rows.push((group.bytes, group.keys, pattern(&group.name, group.keys > 1), Vec::new())),
         }
     }
@@ -215,9 +218,9 @@ fn rows_of(usage: &PrefixUsage) -> Vec<UsageRow> {
     rows
 }
 
-fn lines_below(usage: &PrefixUsage) -> Vec<[String; 3]> {
-    let mut rows = rows_of(usage);
-    if rows.len() > UNFOLDED_ROWS_MAX {
+fn lines_below(usage: &PrefixUsage, unfolded_max: usize) -> Vec<[String; 3]> {
+    let mut rows = rows_of(usage, unfolded_max);
+    if rows.len() > unfolded_max {
         keep_largest(&mut rows, OPENED_ROWS_MAX, usage.keys, |(_, keys, ..)| *keys);
     }
     let sizes = rows.iter().map(|(bytes, keys, ..)| (*bytes, *keys));

@@ -189,7 +189,7 @@ fn du_looks_below_a_common_name_and_keeps_a_group_of_many_small_keys() {
 }
 
 #[test]
-fn du_lists_many_folders_in_pages_and_folds_the_small_ones() {
+fn du_lists_many_folders_in_one_pass_and_folds_the_small_ones_on_a_terminal() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     for number in 0..120 {
@@ -197,13 +197,18 @@ fn du_lists_many_folders_in_pages_and_folds_the_small_ones() {
     }
     let rows = lines(&cluster, "du --depth 2");
     assert_eq!(rows[1..3], ["100 B 1 077/", "100 B 1 077/state"]);
-    assert_eq!(rows[61..], ["900 B 90 (other)", "1.26 KiB 120 (total)"]);
+    assert_eq!(rows[240..], ["10 B 1 119/state", "1.26 KiB 120 (total)"]);
     let metrics = node.fetch("/metrics").1;
     let served = metrics
         .lines()
         .filter(|line| line.starts_with("kuberaft_http_requests_total") && line.contains("/v1/folders"));
     assert_eq!(served.map(|line| line.rsplit(' ').next().unwrap()).collect::<Vec<_>>(), ["1"]);
     assert_eq!(lines(&cluster, "du --depth 2 -o json").concat().matches("/state").count(), 120);
+
+    let (_, shown) = super::terminal::on_terminal(&cluster, &["du", "--depth", "2"], "");
+    let rows: Vec<_> =
+        shown.lines().map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    assert_eq!(rows[61..], ["900 B 90 (other)", "1.26 KiB 120 (total)"]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use crate::harness::{Cluster, Process, program};
 
 /// Runs a command on a pseudo-terminal on which `typed` was typed. Returns its exit code and what it showed.
-fn on_terminal(cluster: &Cluster, words: &[&str], typed: &str) -> (i32, String) {
+pub(super) fn on_terminal(cluster: &Cluster, words: &[&str], typed: &str) -> (i32, String) {
     let mut screen =
         File::from(openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap());
     grantpt(&screen).and_then(|()| unlockpt(&screen)).unwrap();
