@@ -121,14 +121,38 @@ impl Waiter<'_> {
         } else {
             note!("waiting: {}", in_the_way(name, &holder));
         }
-        timeout(self.flags.wait.map_or(Duration::MAX, |Span(longest)| longest), self.wait(place))
-            .await
-            .map_err(|_| {
-                CliError::Detailed(
-                    Outcome::ConditionFailed,
-                    format!("`{name}` was not released within --wait"),
-                )
-            })?
+        let Some(Span(longest)) = self.flags.wait else { return self.wait(place).await };
+        match timeout(longest, self.wait(place)).await {
+            Ok(ended) => ended,
+            Err(_elapsed) if longest.is_zero() => Err(self.not_released()),
+            Err(_elapsed) => Err(self.why_wait_has_ended().await),
+        }
+    }
+
+    /// Asks the cluster, because a waiter hears nothing from a holder that goes on, and nothing in an outage either.
+    async fn why_wait_has_ended(&self) -> CliError {
+        // Its lease was not renewed for a while, so the outage has cost this client its turn.
+        let was_cut_off = !self.session.status().is_connected() || store::internal::has_lapsed(&self.session);
+        let unknown = |why| {
+            format!("--wait has ended, and it is not known whether `{}` was released: {why}", self.name)
+        };
+        match store::internal::first_in_queue(&self.store, self.name).await {
+            Ok(Some(first)) if first.lease != Some(self.session.lease()) => self.not_released(),
+            Ok(_) if was_cut_off => CliError::Detailed(
+                Outcome::Unavailable,
+                format!("`{}` is free, but the cluster was unavailable until --wait had ended", self.name),
+            ),
+            // It was released just too late.
+            Ok(_) => self.not_released(),
+            Err(error) => self.flags.client.explain_store(&error).reworded(unknown),
+        }
+    }
+
+    fn not_released(&self) -> CliError {
+        CliError::Detailed(
+            Outcome::ConditionFailed,
+            format!("`{}` was not released within --wait", self.name),
+        )
     }
 
     async fn wait(&mut self, mut place: QueuePlace) -> Result<LockGuard, CliError> {

@@ -121,6 +121,31 @@ fn commands_that_wait_outlast_an_outage_unless_they_have_a_limit() {
 }
 
 #[test]
+fn a_wait_that_ends_blames_the_holder_only_if_the_cluster_names_one() {
+    let mut cluster = Cluster::start(1);
+    let holder = Running::command(&cluster, "elect job first --ttl=600");
+    holder.says("leader first");
+    // With this TTL, no renewal reveals the outage.
+    let flags = "--ttl=600 --detailed-exit-codes --timeout=2s";
+    for wait in ["0", "100ms"] {
+        assert_eq!(
+            Running::command(&cluster, &format!("lock job {flags} --wait={wait} -- true")).code(),
+            Some(7)
+        );
+    }
+    let mut waiters =
+        [format!("lock job {flags} --wait=8s -- true"), format!("elect job second {flags} --wait=8s")]
+            .map(|line| Running::command(&cluster, &line));
+    for waiter in &waiters {
+        waiter.says("waiting for");
+    }
+    cluster.nodes[0].kill();
+    for waiter in &mut waiters {
+        assert_eq!(waiter.code(), Some(8), "{}", waiter.said());
+    }
+}
+
+#[test]
 fn a_new_cluster_at_the_same_address_ends_a_watch_and_refills_a_cache() {
     let mut cluster = Cluster::start(1);
     let _holder = Running::command(&cluster, "elect job first --ttl=600");

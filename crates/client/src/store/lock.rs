@@ -18,6 +18,12 @@ pub(super) fn queue_prefix(name: impl AsRef<[u8]>) -> Bytes {
     [name.as_ref(), b"/"].concat().into()
 }
 
+/// Returns the key that holds the lock `name`, if there is one.
+pub async fn first_in_queue(store: &Store, name: &str) -> Result<Option<Entry>, Error> {
+    let view = store.link.read_queue(&queue_prefix(name), Revision(0)).await?;
+    Ok(view.holder.map(Entry::from))
+}
+
 impl Session {
     /// Waits for the lock `name`, which uses all keys below `name/`. Callers get it in the order of their arrival, and it is
     /// not reentrant.

@@ -61,7 +61,7 @@ pub mod internal {
     #[cfg(feature = "fuzzing")]
     pub use super::builder::with_bug;
     pub use super::builder::{dialing, store_of};
-    pub use super::lock::QueuePlace;
+    pub use super::lock::{QueuePlace, first_in_queue};
     pub use super::session::has_lapsed;
     #[cfg(feature = "fuzzing")]
     pub use crate::link::planted::ClientBug;
