@@ -1,11 +1,16 @@
 # The image of kuberaft; scripts/image builds and measures it. Base images are arguments, so that it also builds where
 # only local images exist. These are tags, which move: an image that someone shall be able to build again names both by
 # digest (NAME@sha256:...).
-ARG RUST_IMAGE=docker.io/library/rust:1.95.0-slim-bookworm
-ARG RUNTIME_IMAGE=gcr.io/distroless/cc-debian12:nonroot
+ARG RUST_IMAGE
+ARG RUNTIME_IMAGE
+
+# The defaults are stages, because Dependabot reads only FROM lines. A stage that is not used is not pulled.
+# The program is linked against an older glibc than the image has, so that it also runs on a RUNTIME_IMAGE of Debian 12.
+FROM --platform=${BUILDPLATFORM} docker.io/library/rust:1.95.0-slim-bookworm AS default-rust
+FROM gcr.io/distroless/cc-debian13:nonroot AS default-runtime
 
 # The compiler runs on the builder's own processor. For another one, it cross-compiles.
-FROM --platform=${BUILDPLATFORM} ${RUST_IMAGE} AS build
+FROM --platform=${BUILDPLATFORM} ${RUST_IMAGE:-default-rust} AS build
 ARG TARGETARCH
 # dist, or dev for a quick build without optimization.
 ARG PROFILE=dist
@@ -27,7 +32,7 @@ RUN --mount=type=cache,id=kuberaft-crates,target=/usr/local/cargo/registry,shari
     build-for "${TARGETARCH}" /out/usr/local/bin/kuberaft \
     && find /out -exec touch --no-dereference --date="@${SOURCE_DATE_EPOCH}" {} +
 
-FROM ${RUNTIME_IMAGE}
+FROM ${RUNTIME_IMAGE:-default-runtime}
 # A release replaces the stage above with a folder that has a program for each processor.
 ARG PREBUILT
 ARG TARGETARCH
@@ -41,7 +46,7 @@ LABEL org.opencontainers.image.title="kuberaft" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.source="https://github.com/kuberaft/kuberaft" \
       org.opencontainers.image.documentation="https://github.com/kuberaft/kuberaft/blob/main/docs/kubernetes.md" \
-      org.opencontainers.image.base.name="${RUNTIME_IMAGE}" \
+      org.opencontainers.image.base.name="${RUNTIME_IMAGE:-gcr.io/distroless/cc-debian13:nonroot}" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}" \
       org.opencontainers.image.created="${CREATED}"

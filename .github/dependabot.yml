@@ -1,4 +1,4 @@
-# Actions are pinned by their commits, and crates and npm packages by lock files. This proposes the newer ones.
+# Actions are pinned by their commits, crates and npm packages by lock files, and images by tags or digests. This proposes the newer ones.
 version: 2
 updates:
   - package-ecosystem: github-actions
@@ -26,3 +26,7 @@ updates:
     groups:
       packages:
         patterns: ["*"]
+  - package-ecosystem: docker
+    directories: [/, /k8s/monitoring]
+    schedule:
+      interval: monthly

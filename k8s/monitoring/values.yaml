@@ -4,6 +4,18 @@ release: kv
 rules: ""
 # Short, so that an election shows within seconds.
 scrapeInterval: 5s
-prometheusImage: docker.io/prom/prometheus:v3.5.0@sha256:63805ebb8d2b3920190daf1cb14a60871b16fd38bed42b857a3182bc621f4996
-# `none` leaves Grafana out.
-grafanaImage: docker.io/grafana/grafana:12.3.1@sha256:2175aaa91c96733d86d31cf270d5310b278654b03f5718c59de12a865380a31f
+# Whole references, which replace the pinned images. `none` leaves Grafana out.
+prometheusImage: ""
+grafanaImage: ""
+# Dependabot finds and updates an image only in this form.
+pinned:
+  prometheus:
+    image:
+      registry: docker.io
+      repository: prom/prometheus
+      tag: v3.5.0@sha256:63805ebb8d2b3920190daf1cb14a60871b16fd38bed42b857a3182bc621f4996
+  grafana:
+    image:
+      registry: docker.io
+      repository: grafana/grafana
+      tag: 12.3.1@sha256:2175aaa91c96733d86d31cf270d5310b278654b03f5718c59de12a865380a31f

@@ -53,7 +53,7 @@ spec:
       automountServiceAccountToken: false
       containers:
         - name: grafana
-          image: {{ .Values.grafanaImage }}
+          image: {{ with .Values.grafanaImage }}{{ . }}{{ else }}{{ include "monitoring.image" .Values.pinned.grafana.image }}{{ end }}
           env:
             # Everybody is a viewer, and there is no administrator with a default password.
             - { name: GF_AUTH_ANONYMOUS_ENABLED, value: "true" }

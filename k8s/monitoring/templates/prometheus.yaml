@@ -74,7 +74,7 @@ spec:
       serviceAccountName: prometheus
       containers:
         - name: prometheus
-          image: {{ .Values.prometheusImage }}
+          image: {{ with .Values.prometheusImage }}{{ . }}{{ else }}{{ include "monitoring.image" .Values.pinned.prometheus.image }}{{ end }}
           args:
             - --config.file=/etc/prometheus/prometheus.yml
             - --storage.tsdb.path=/prometheus

@@ -1,0 +1,3 @@
+{{- define "monitoring.image" -}}
+{{ .registry }}/{{ .repository }}:{{ .tag }}
+{{- end }}
