@@ -16,11 +16,10 @@ WORKLOADS = {
     "Writes in a load like that of Kubernetes": ("Kubernetes", "256"),
     "Linearizable reads, 64 clients": ("reads", "64"),
     "Linearizable reads, one client": ("reads", "1"),
-    "Lease renewals, 1,024 clients": ("lease renewals", "1024"),
 }
 # The same for the rate and the figure in docs/measured/everyday.md.
 EVERYDAY = {
-    "From a write to its watch event, p99, ms": ("100", "From a write to its event, p99"),
+    "From a write to its watch event, median, ms": ("100", "From a write to its event, median"),
     "Write, median, ms": ("100", "Write, median"),
     "Linearizable read, median, ms": ("100", "Linearizable read, median"),
     "CPU of all members, % of a core": ("100", "CPU"),
@@ -45,6 +44,14 @@ def row(page: str, beginning: str) -> list[str]:
     return cells(find(rf"^\| {beginning}.*", f"docs/measured/{page}")[0])
 
 
+def conclusive(ratio: str, name: str, page: str) -> str:
+    """Returns a ratio without its range. The README has no room for ranges, so it may only show figures on which all rounds agree."""
+    if not re.match(r"[\d.]+ \(", ratio):
+        sys.exit(f'docs/measured/{page} has "{ratio}" for "{name}", and the README may show nothing inconclusive: '
+                 "measure again, or choose another figure")
+    return ratio.split(maxsplit=1)[0]
+
+
 def figures() -> str:
     # The README says that all are of one build.
     for page in ("everyday.md", "etcd.md"):
@@ -55,6 +62,7 @@ def figures() -> str:
     lines = [f"| At 100 writes/s, with TLS and watchers | kuberaft | etcd {version} |", "| --- | ---: | ---: |"]
     for name, (rate, figure) in EVERYDAY.items():
         found = row("everyday.md", rf"{rate} \| {figure}")
+        conclusive(found[4], name, "everyday.md")
         lines.append(f"| {name} | {found[2]} | {found[3]} |")
 
     header = f"| Saturated, with values of 128 bytes unless noted | Per second | Ratio to etcd {version} |"
@@ -62,7 +70,7 @@ def figures() -> str:
     for name, (load, clients) in WORKLOADS.items():
         line = find(rf"^\| {load} \| {clients} \| etcd .*\n(.*\| kuberaft .*)", compared)[1]
         ours = dict(zip(columns, cells(line), strict=True))
-        ratio = ours["ratio"].split()[0].replace("inconclusive", "A tie, within the noise")
+        ratio = conclusive(ours["ratio"], name, "etcd.md")
         lines.append(f"| {name} | {ours['per second']} | {ratio} |")
     return "\n".join(lines)
 
