@@ -6,6 +6,7 @@ mod channel;
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod compat;
 mod driver;
+mod holds;
 mod listener;
 mod member_urls;
 mod supervision;
@@ -17,6 +18,7 @@ mod turn_waker;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::channel::{Dial, open as open_channel};
+    pub use crate::holds::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
     pub use crate::listener::PortListener;
     pub use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
     pub use crate::turn_waker::TurnWaker;

@@ -58,7 +58,7 @@ fn a_holder_and_a_waiter_repeat_their_calls_at_a_full_store() {
     let held = call(node, "lock/lock", &holder)["key"].take();
     // As if the waiter's first call had been at a member that crashed.
     let lease: u64 = waiter["lease"].as_str().unwrap().parse().unwrap();
-    cluster.insist(&["put", &format!("job/{lease:x}"), "", &format!("--lease={lease}")], &[]);
+    cluster.insist(&["put", &format!("job/{lease:x}"), "", &format!("--lease={lease:016x}")], &[]);
     assert!((0..100).any(|number| node.put(&format!("fill/{number}"), vec![0; 1 << 20]).is_err()));
     until("no key fits", || node.put("small", "").err());
 

@@ -83,6 +83,9 @@ pub use watch::{Watch, WatchStream};
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    #[cfg(feature = "fuzzing")]
+    pub use kuberaft_runtime::internal::{HoldSafety, HoldsRequest, HoldsResponses};
+
     pub use super::members::{HeardReports, ListenToMember};
     pub use super::oversight::Oversight;
     #[cfg(feature = "fuzzing")]

@@ -1,7 +1,6 @@
-//! Carries what members know about the holders of locks. `service/queue/holds.rs` in `node` says why they need it.
+//! Carries what members know about the holders of locks.
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use tonic::Status;
 
 use super::dial::{self, DialError};
@@ -9,39 +8,9 @@ use super::incoming::PeerConnection;
 use super::peers::Peers;
 use super::proto;
 use super::service::PeerService;
+use crate::holds::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
 use crate::raft::Configuration;
 use crate::types::{NodeId, Revision};
-
-/// The first key in the queue of a lock or an election.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub struct HeldKey {
-    pub key: Bytes,
-    pub create_revision: Revision,
-}
-
-/// What one member sends to all others.
-#[derive(Clone, Debug, Default)]
-pub struct HoldsRequest {
-    /// Keys whose locks the sender has granted.
-    pub granted: Vec<HeldKey>,
-    /// A key that the receiver's calls shall leave alone.
-    pub asked: Option<HeldKey>,
-}
-
-/// Whether a call that has ended may still delete a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HoldSafety {
-    /// Its lock was granted, so no call at any member will.
-    Granted,
-    /// No call at this member will.
-    Spared,
-    /// One may, or the member has not responded.
-    Unsure,
-}
-
-/// One response for each other member. The caller sets the timeout.
-pub type HoldsResponses = Vec<BoxFuture<'static, HoldSafety>>;
 
 pub(super) type LocalHolds = Box<dyn Fn(HoldsRequest) -> HoldSafety + Send + Sync>;
 

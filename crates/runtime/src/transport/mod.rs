@@ -63,7 +63,7 @@ pub mod internal {
     pub use super::administration::ask_for_change;
     pub use super::directory::{directory_of, link_to, reporting_news, stream_changes};
     pub use super::elsewhere::PlaceCheck;
-    pub use super::holds::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses, ask_about_holds, serve_holds};
+    pub use super::holds::{ask_about_holds, serve_holds};
     pub use super::peers::{heard_bulletins, post_bulletin};
     pub use super::repair_client::{Consultation, consult, value_peers};
     pub use super::repair_service::{RepairPort, serve_repairs};

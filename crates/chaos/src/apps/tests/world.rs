@@ -7,9 +7,10 @@ use std::time::Duration;
 use kuberaft_core::internal::MemberState;
 use kuberaft_node::api::http::internal::MemoryPort;
 use kuberaft_node::driver::internal::MemoryCluster;
-use kuberaft_node::service::internal::{oversight, parts, plant_leaving_by_creation};
+use kuberaft_node::service::internal::{
+    HoldSafety, HoldsRequest, HoldsResponses, oversight, parts, plant_leaving_by_creation,
+};
 use kuberaft_node::service::{Service, ServiceSettings};
-use kuberaft_node::transport::internal::{HoldSafety, HoldsRequest, HoldsResponses};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};

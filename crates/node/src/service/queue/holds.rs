@@ -18,11 +18,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use kuberaft_runtime::internal::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
 use tokio::time::{sleep, timeout};
 
 use super::QueueOps;
 use crate::kv::View;
-use crate::transport::internal::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
 use crate::types::Revision;
 
 /// A member that hangs delays a repeated call by this much.

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_runtime::internal::HeldKey;
 use smallvec::smallvec;
 
 use self::claim::Claim;
@@ -24,7 +25,6 @@ use super::{ErrorCode, Permit, RequestError};
 use crate::kv::{
     Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
 };
-use crate::transport::internal::HeldKey;
 use crate::types::{Consistency, LeaseId, Revision, RowRevision};
 
 /// A client without a lease gets one that lives this long, in seconds, and is not renewed.
