@@ -133,7 +133,7 @@ const COMPAT_ATTRIBUTE: &str =
     r#"#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]"#;
 
 /// Files that allow `deprecated` for a dependency's items: a key type of age.
-const OTHER_DEPRECATIONS: &[&str] = &["/keyring.rs"];
+const OTHER_DEPRECATIONS: &[&str] = &["crates/client/src/tls/certificates.rs", "/keyring.rs"];
 
 /// Where a member decides, and the files in there that only show what they read. One parses a number, and one words a diagnosis.
 const DECIDING: &[&str] =
