@@ -32,7 +32,13 @@ annotations:
     - name: support
       url: https://github.com/kuberaft/kuberaft/issues
   artifacthub.io/changes: |
-    - kind: security
-      description: A client behind the sidecar of Istio or Kuma is no administrator
+    - kind: added
+      description: skipChecks overrides each of the chart's refusals
     - kind: fixed
-      description: gRPC clients work in a service mesh
+      description: helm rollback works after backups or the archive were moved or turned off
+    - kind: fixed
+      description: A peer Secret whose CA was renewed with its key rolls out, and other changes that can work are accepted too
+    - kind: fixed
+      description: A user with the role view can plan an upgrade
+    - kind: fixed
+      description: The administrator of a namespace can upgrade from chart 0.1.2, and roll that upgrade back

@@ -48,6 +48,9 @@ upgrade:
   # Update only the pods with this ordinal or a higher one. With three members, 2 tries a change on one
   partition: 0  # at once
 
+# Overrides the chart's refusals, for example `peers: true`. Each refusal names its key, and docs/changing-values.md lists them
+skipChecks: {}  # at once
+
 # Settings of `kuberaft serve` as environment variables, for example KUBERAFT_ELECTION_TIMEOUT: 1s. They override the
 # chart's own
 config: {}  # rollout

@@ -21,6 +21,17 @@
 {{- end }}
 {{- end }}
 
+{{/* Takes that document. Returns the names of the Secrets with its users' passwords, as a JSON list. */}}
+{{- define "kuberaft.auth.passwordSecrets" -}}
+{{- $names := list }}
+{{- range (fromYaml .).users }}
+{{- with .passwordSecret }}
+{{- $names = append $names .name }}
+{{- end }}
+{{- end }}
+{{- uniq $names | toJson }}
+{{- end }}
+
 {{- define "kuberaft.auth.configMap" -}}
 {{- printf "%s-access" (include "kuberaft.fullname" .) }}
 {{- end }}
@@ -118,11 +129,18 @@ members get the default then too, unless it could override one from `extraEnvFro
 {{- end }}
 
 {{/*
-Pods review tokens until they are replaced. An annotation on their Role says whether the chart has given them that right, because
+Pods review tokens until they are replaced. An annotation on the StatefulSet says whether the chart has given them that right, because
 the administrator of a namespace may not even read a ClusterRoleBinding.
 */}}
 {{- define "kuberaft.auth.bindsReviews" -}}
-{{- $stillReviews := has "true" (include "kuberaft.live.settings" (list . "KUBERAFT_TOKEN_REVIEW") | fromJsonArray) }}
-{{- $wasBound := include "kuberaft.live.role" . | fromJson | dig "metadata" "annotations" "kuberaft.io/token-review" "" }}
-{{- if or (include "kuberaft.auth.reviewsTokens" .) (and $stillReviews $wasBound) }}true{{ end }}
+{{- if include "kuberaft.auth.reviewsTokens" . }}true
+{{- else if has "true" (include "kuberaft.live.settings" (list . "KUBERAFT_TOKEN_REVIEW") | fromJsonArray) }}
+{{- $live := include "kuberaft.live.statefulSet" . | fromJson }}
+{{- $isGiven := eq (include "kuberaft.setting" (list . "KUBERAFT_TOKEN_REVIEW")) "true" }}
+{{- if and (eq (include "kuberaft.live.chartVersion" .) "0.1.3") (not $isGiven) }}
+{{- /* That chart has the annotation on the Role. */}}
+{{- $live = lookup "rbac.authorization.k8s.io/v1" "Role" .Release.Namespace (include "kuberaft.fullname" .) }}
+{{- end }}
+{{- dig "metadata" "annotations" "kuberaft.io/token-review" "" $live }}
+{{- end }}
 {{- end }}

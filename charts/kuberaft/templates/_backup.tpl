@@ -19,10 +19,10 @@ app.kubernetes.io/component: archive
 {{- with .root }}
 {{- $hasCredentials := include "kuberaft.admin.env" . | trim }}
 {{- if and (include "kuberaft.auth.isEnabled" .) (not $hasCredentials) }}
-{{- fail (printf "with auth.enabled, %s.enabled needs tls.peer.mode=auto or auth.adminSecretName" $value) }}
+{{- include "kuberaft.reject" (list $.root (printf "with auth.enabled, %s.enabled needs tls.peer.mode=auto or auth.adminSecretName" $value)) }}
 {{- end }}
 {{- if not (or $hasCredentials (eq .Values.adminAccess "network") (and (include "kuberaft.tls.client" .) .Values.tls.client.requireCertificate)) }}
-{{- fail (printf "members give backups to administrators only: %s.enabled needs tls.peer.mode=auto, tls.client.requireCertificate=true with tls.enabled=true, or adminAccess=network" $value) }}
+{{- include "kuberaft.reject" (list $.root (printf "members give backups to administrators only: %s.enabled needs tls.peer.mode=auto, tls.client.requireCertificate=true with tls.enabled=true, or adminAccess=network" $value)) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -92,7 +92,7 @@ metadata:
 spec:
   accessModes:
     {{- toYaml .persistence.accessModes | nindent 4 }}
-  {{- with .persistence.storageClassName }}
+  {{- with get (include "kuberaft.claims" .root | fromJson) .component }}
   storageClassName: {{ . }}
   {{- end }}
   resources:
@@ -108,10 +108,10 @@ spec:
 {{- include "kuberaft.backup" . | trunc 46 | trimSuffix "-" }}-check
 {{- end }}
 
-{{/* The CronJobs whose stuck runs the leader deletes, as a JSON list. */}}
+{{/* The CronJobs whose stuck runs the leader deletes, as a JSON list. The Role of chart 0.1.2 does not allow that; see _role.tpl. */}}
 {{- define "kuberaft.backup.watchedCronJobs" -}}
 {{- $names := list }}
-{{- if and .Values.backup.enabled (ne (toString .Values.backup.deleteStuckJobs) "false") }}
+{{- if and .Values.backup.enabled (ne (toString .Values.backup.deleteStuckJobs) "false") (not (include "kuberaft.role.keptLabels" .)) }}
 {{- $names = list (include "kuberaft.backup" .) (and .Values.backup.check.schedule (include "kuberaft.backup.check" .)) }}
 {{- end }}
 {{- compact $names | toJson }}

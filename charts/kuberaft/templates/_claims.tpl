@@ -1,5 +1,5 @@
 {{/*
-The sizes of the claims for backups and the archive. Unless noted, a template takes the `root` context, and the claim's `name`,
+The claims for backups and the archive, and their sizes. Unless noted, a template takes the `root` context, and the claim's `name`,
 `component` and `persistence` values.
 */}}
 
@@ -10,6 +10,89 @@ The sizes of the claims for backups and the archive. Unless noted, a template ta
 
 {{- define "kuberaft.claim.live" -}}
 {{- lookup "v1" "PersistentVolumeClaim" .root.Release.Namespace .name | toJson }}
+{{- end }}
+
+{{/* "true" if the values put a component's files on the chart's own claim. Takes the context and the component. */}}
+{{- define "kuberaft.claim.isUsed" -}}
+{{- $values := get (first .).Values (last .) | default dict }}
+{{- if and $values.enabled (not ($values.objectStore).url) (not ($values.persistence).existingClaim) }}true{{ end }}
+{{- end }}
+
+{{/*
+The claims in this revision, as JSON: for each component, the class that its manifest states, or "". Takes the context.
+
+Helm cannot roll back to a revision with an object that still exists, from a revision without it. So a claim stays in the release
+when it falls out of use, until somebody deletes it. Its manifest must go on stating the class, or go on leaving it out, because
+Helm would try to remove the immutable field on the way there or back.
+*/}}
+{{- define "kuberaft.claims" -}}
+{{- $key := print "kuberaft: the claims of " .Template.BasePath }}
+{{- if not (hasKey .Release $key) }}
+{{- $claims := dict }}
+{{- $before := include "kuberaft.live.annotation" (list . "claims") | default "{}" | fromJson }}
+{{- range $component := list "backup" "archive" }}
+{{- $claim := dict "root" $ "name" (include (print "kuberaft." $component) $) "component" $component }}
+{{- $given := ((get $.Values $component | default dict).persistence).storageClassName | default "" }}
+{{- $isUsed := include "kuberaft.claim.isUsed" (list $ $component) }}
+{{- if or $isUsed (hasKey $before $component) (include "kuberaft.claim.mayBeUnrecorded" $claim) }}
+{{- $live := include "kuberaft.claim.live" $claim | fromJson }}
+{{- $class := dig "spec" "storageClassName" "" $live }}
+{{- $wasStated := eq (get $before $component) $class }}
+{{- if $isUsed }}
+{{- $_ := set $claims $component (default (ternary $class "" $wasStated) $given) }}
+{{- else if include "kuberaft.claim.stays" (list $ $live) }}
+{{- if not (hasKey $before $component) }}
+{{- /* A default class belongs to no field manager. */}}
+{{- $wasStated = eq $given $class }}
+{{- range $live.metadata.managedFields }}
+{{- $wasStated = or $wasStated (and (contains "helm" .manager) (hasKey (dig "fieldsV1" "f:spec" dict .) "f:storageClassName")) }}
+{{- end }}
+{{- end }}
+{{- $_ := set $claims $component (ternary $class "" $wasStated) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $_ := set .Release $key (toJson $claims) }}
+{{- end }}
+{{- get .Release $key }}
+{{- end }}
+
+{{/*
+"true" if the last revision may have the claim although no annotation says so: charts up to 0.1.3 write none, and it is lost when the
+StatefulSet is recreated. A user who has never had such a claim may lack the right to read it, so this looks for its workload first.
+*/}}
+{{- define "kuberaft.claim.mayBeUnrecorded" -}}
+{{- $root := .root }}
+{{- if not (include "kuberaft.live.statefulSet" $root | fromJson) }}
+{{- if and $root.Release.IsUpgrade $root.Values.persistence.enabled }}true{{ end }}
+{{- else if semverCompare "<=0.1.3" (include "kuberaft.live.chartVersion" $root | default "0.1.3") }}
+{{- $pod := dict }}
+{{- if eq .component "archive" }}
+{{- if hasKey (include "kuberaft.live.template" $root | fromJson).env "KUBERAFT_LOG_RETENTION_BYTES" }}
+{{- $pod = lookup "apps/v1" "Deployment" $root.Release.Namespace .name | dig "spec" "template" "spec" dict }}
+{{- end }}
+{{- else if or $root.Values.backup.enabled (include "kuberaft.live.annotation" (list $root "cron-jobs")) (eq (toString $root.Values.backup.deleteStuckJobs) "false") }}
+{{- $pod = lookup "batch/v1" "CronJob" $root.Release.Namespace .name | dig "spec" "jobTemplate" "spec" "template" "spec" dict }}
+{{- end }}
+{{- range $pod.volumes }}
+{{- if eq (toString (.persistentVolumeClaim).claimName) $.name }}true{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* "true" if a claim that is out of use stays in the release. Takes the context and the live claim. */}}
+{{- define "kuberaft.claim.stays" -}}
+{{- $live := last . }}
+{{- if and (include "kuberaft.owns" .) (not $live.metadata.deletionTimestamp) }}
+{{- $annotations := $live.metadata.annotations }}
+{{- $isKept := eq (get $annotations "helm.sh/resource-policy") "keep" }}
+{{- /* Chart 0.1.2 creates the claim with a hook, and leaves it out of its revisions until the values change it. */}}
+{{- $isOfHook := and (eq (include "kuberaft.live.chartVersion" (first .)) "0.1.2") (not (has (get $annotations "kuberaft.io/hook-settings") (list "" "changed"))) }}
+{{- /* One that cannot be bound would make every `helm upgrade --wait` time out, by default after these five minutes. */}}
+{{- $age := sub (now | unixEpoch) (toDate "2006-01-02T15:04:05Z07:00" $live.metadata.creationTimestamp | unixEpoch) }}
+{{- $isStuck := and (ne (dig "status" "phase" "" $live) "Bound") (ge $age 300) }}
+{{- if and $isKept (not $isOfHook) (not $isStuck) }}true{{ end }}
+{{- end }}
 {{- end }}
 
 {{/* No claim can shrink, and many cannot grow, so only a larger size in the values changes an existing one. */}}

@@ -8,31 +8,31 @@
 {{- $endpoints := join "," .endpoints }}
 {{- range $name, $given := merge dict $forTls $others }}
 {{- if and $given (not $endpoints) }}
-{{- fail (printf "follow.%s has no effect without follow.endpoints: remove it" $name) }}
+{{- include "kuberaft.reject" (list $ (printf "follow.%s has no effect without follow.endpoints: remove it" $name)) }}
 {{- end }}
 {{- if and $given (hasKey $forTls $name) (not (contains "https://" $endpoints)) }}
-{{- fail (printf "follow.%s has no effect: none of follow.endpoints uses https://" $name) }}
+{{- include "kuberaft.reject" (list $ (printf "follow.%s has no effect: none of follow.endpoints uses https://" $name)) }}
 {{- end }}
 {{- end }}
 {{- if and $endpoints $.Values.restore.url }}
-{{- fail "follow.endpoints and restore.url exclude each other: a follower gets its data from its source" }}
+{{- include "kuberaft.reject" (list $ "follow.endpoints and restore.url exclude each other: a follower gets its data from its source") }}
 {{- end }}
 {{- if and (.tls).clientCertificate (not (.tls).secretName) }}
-{{- fail "follow.tls.clientCertificate needs follow.tls.secretName" }}
+{{- include "kuberaft.reject" (list $ "follow.tls.clientCertificate needs follow.tls.secretName") }}
 {{- end }}
 {{- if ne (empty .user) (empty (.passwordSecret).name) }}
-{{- fail "follow.user and follow.passwordSecret.name need each other" }}
+{{- include "kuberaft.reject" (list $ "follow.user and follow.passwordSecret.name need each other") }}
 {{- end }}
 {{- if and .user (.peerSecret).name }}
-{{- fail "follow.user and follow.peerSecret.name exclude each other" }}
+{{- include "kuberaft.reject" (list $ "follow.user and follow.peerSecret.name exclude each other") }}
 {{- end }}
 {{- /* Both are easy mistakes if the source's release has the same name, in another namespace or Kubernetes cluster. */}}
 {{- if and (eq (include "kuberaft.tls.peerMode" $) "auto") (eq (toString (.peerSecret).name) (include "kuberaft.peerSecret" $)) }}
-{{- fail "follow.peerSecret.name is this release's own Secret: copy the source's under another name" }}
+{{- include "kuberaft.reject" (list $ "follow.peerSecret.name is this release's own Secret: copy the source's under another name") }}
 {{- end }}
 {{- $own := printf `://%s(-leader|-peers)?(\.%s(\.svc(\.cluster\.local)?)?)?:` (include "kuberaft.fullname" $) $.Release.Namespace }}
 {{- if regexMatch $own $endpoints }}
-{{- fail "follow.endpoints names this release's own Service: use the source's address" }}
+{{- include "kuberaft.reject" (list $ "follow.endpoints names this release's own Service: use the source's address") }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -367,6 +367,13 @@ does not undo `kubectl scale`; else the value.
 {{- end }}
 {{- end }}
 
+{{/* Refuses values that contradict each other or have no effect. Takes the context and the reason. */}}
+{{- define "kuberaft.reject" -}}
+{{- if not ((first .).Values.skipChecks).values }}
+{{- fail (print (last .) ". To go on anyway, set skipChecks.values=true") }}
+{{- end }}
+{{- end }}
+
 {{/* Refuses a mount of a volume that the pod lacks, which Kubernetes may notice only when it creates the pod. */}}
 {{- define "kuberaft.checkMounts" -}}
 {{- $names := list }}
@@ -375,14 +382,14 @@ does not undo `kubectl scale`; else the value.
 {{- end }}
 {{- range .mounts }}
 {{- if not (has .name $names) }}
-{{- fail (printf "%s.extraVolumeMounts: the pod has no volume %s; add it to %s.extraVolumes" $.value .name $.value) }}
+{{- include "kuberaft.reject" (list $.root (printf "%s.extraVolumeMounts: the pod has no volume %s; add it to %s.extraVolumes" $.value .name $.value)) }}
 {{- end }}
 {{- end }}
 {{- end }}
 
 {{/* A quantity of Kubernetes, such as 1.5Gi, in bytes. */}}
 {{- define "kuberaft.bytes" -}}
-{{- $units := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $units := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "Ei" 1152921504606846976 }}
 {{- $unit := regexFind "[A-Za-z]*$" (toString .) }}
 {{- mulf (toString . | trimSuffix $unit) (get $units $unit | required (printf "%v is no amount of memory" .)) | int64 }}
 {{- end }}

@@ -10,26 +10,26 @@
 {{- $store := $archive.objectStore }}
 {{- $claim := default $name $archive.persistence.existingClaim }}
 {{- if and $store.url $archive.persistence.existingClaim }}
-{{- fail "archive.objectStore.url and archive.persistence.existingClaim exclude each other" }}
+{{- include "kuberaft.reject" (list $ "archive.objectStore.url and archive.persistence.existingClaim exclude each other") }}
 {{- end }}
 {{- if and (not $store.url) (or $store.secretName $store.env) }}
-{{- fail "archive.objectStore.secretName and env have no effect without archive.objectStore.url" }}
+{{- include "kuberaft.reject" (list $ "archive.objectStore.secretName and env have no effect without archive.objectStore.url") }}
 {{- end }}
 {{- if .Values.backup.enabled }}
 {{- $backups := .Values.backup.objectStore.url | default .Values.backup.persistence.existingClaim | default (include "kuberaft.backup" .) }}
 {{- if eq (trimAll "/" $backups) (default $claim $store.url | trimAll "/") }}
-{{- fail (printf "backup and archive both use %s, where archive.keepFor would override the backups' retention: give them separate places" $backups) }}
+{{- include "kuberaft.reject" (list $ (printf "backup and archive both use %s, where archive.keepFor would override the backups' retention: give them separate places" $backups)) }}
 {{- end }}
 {{- end }}
 {{- if .Values.persistence.enabled }}
 {{- $retained := include "kuberaft.bytes" (trimSuffix "B" $archive.logRetentionBytes) | int64 }}
 {{- if gt (mul 2 $retained) (include "kuberaft.bytes" .Values.persistence.size | int64) }}
-{{- fail (printf "archive.logRetentionBytes (%s) is more than half of persistence.size (%s)" $archive.logRetentionBytes .Values.persistence.size) }}
+{{- include "kuberaft.reject" (list $ (printf "archive.logRetentionBytes (%s) is more than half of persistence.size (%s)" $archive.logRetentionBytes .Values.persistence.size)) }}
 {{- end }}
 {{- end }}
 {{- range $label, $_ := include "kuberaft.archive.selectorLabels" . | fromYaml }}
 {{- if hasKey (default dict $archive.podLabels) $label }}
-{{- fail (printf "archive.podLabels cannot set %s, which selects the archiver's pod" $label) }}
+{{- include "kuberaft.reject" (list $ (printf "archive.podLabels cannot set %s, which selects the archiver's pod" $label)) }}
 {{- end }}
 {{- end }}
 
@@ -48,7 +48,7 @@
 {{- $env = concat $env (default list $archive.extraEnv) }}
 {{- $mounts = concat $mounts (default list $archive.extraVolumeMounts) }}
 {{- $volumes = concat $volumes (default list $archive.extraVolumes) }}
-{{- include "kuberaft.checkMounts" (dict "value" "archive" "mounts" $archive.extraVolumeMounts "volumes" $volumes) }}
+{{- include "kuberaft.checkMounts" (dict "root" $ "value" "archive" "mounts" $archive.extraVolumeMounts "volumes" $volumes) }}
 ---
 # Follows the log through the client Service, so that members need no credentials for the store.
 apiVersion: apps/v1

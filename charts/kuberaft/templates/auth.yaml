@@ -2,22 +2,22 @@
 {{- $roles := list "root" }}
 {{- range $auth.roles }}
 {{- if has .name $roles }}
-{{- fail (printf "auth.roles: the role %q exists already" .name) }}
+{{- include "kuberaft.reject" (list $ (printf "auth.roles: the role %q exists already" .name)) }}
 {{- end }}
 {{- $roles = append $roles .name }}
 {{- end }}
 {{- range $holder := concat (default list $auth.users) (default list $auth.serviceAccounts) }}
 {{- range .roles }}
 {{- if not (has . $roles) }}
-{{- fail (printf "auth: %q has the role %q, which is not in auth.roles" $holder.name .) }}
+{{- include "kuberaft.reject" (list $ (printf "auth: %q has the role %q, which is not in auth.roles" $holder.name .)) }}
 {{- end }}
 {{- end }}
 {{- end }}
 {{- if and $auth.adminSecretName (eq (include "kuberaft.tls.peerMode" .) "auto") }}
-{{- fail "auth.adminSecretName has no use here: this release's jobs authenticate with the members' secret" }}
+{{- include "kuberaft.reject" (list $ "auth.adminSecretName has no use here: this release's jobs authenticate with the members' secret") }}
 {{- end }}
 {{- if and $auth.enabled (eq .Values.adminAccess "network") }}
-{{- fail "adminAccess=network has no effect with auth.enabled: grant administrators the role root" }}
+{{- include "kuberaft.reject" (list $ "adminAccess=network has no effect with auth.enabled: grant administrators the role root") }}
 {{- end }}
 {{- with include "kuberaft.auth.document" . }}
 # The leader applies it within seconds of a change; no pod restarts.

@@ -34,7 +34,7 @@
 {{- with $backup.extraVolumes }}
 {{- $volumes = printf "%s\n%s" (trim $volumes) (toYaml .) }}
 {{- end }}
-{{- include "kuberaft.checkMounts" (dict "value" "backup" "mounts" $backup.extraVolumeMounts "volumes" (fromYamlArray $volumes)) }}
+{{- include "kuberaft.checkMounts" (dict "root" $ "value" "backup" "mounts" $backup.extraVolumeMounts "volumes" (fromYamlArray $volumes)) }}
 ---
 {{- if $isSave }}
 # Saves the whole state through the client Service. A backup gets its name only once it is verified, and only then the

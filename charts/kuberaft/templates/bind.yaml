@@ -1,8 +1,10 @@
-{{- $backup := .Values.backup }}
-{{- if and $backup.enabled (not $backup.objectStore.url) (not $backup.persistence.existingClaim) }}
-{{- $live := include "kuberaft.claim.live" (dict "root" . "name" (include "kuberaft.backup" .)) | fromJson }}
-{{- if ne (dig "status" "phase" "" $live) "Bound" }}
-{{- $pod := include "kuberaft.bind.pod" . }}
+{{- range $component, $_ := include "kuberaft.claims" . | fromJson }}
+{{- with $ }}
+{{- $claim := dict "root" . "name" (include (print "kuberaft." $component) .) "component" $component }}
+{{- $hasPod := and (eq $component "archive") (include "kuberaft.claim.isUsed" (list . $component)) }}
+{{- if and (not $hasPod) (ne (include "kuberaft.claim.live" $claim | fromJson | dig "status" "phase" "") "Bound") }}
+{{- $pod := include "kuberaft.bind.pod" $claim }}
+---
 # Most StorageClasses bind a claim only once a pod uses it, so `helm install --wait` would wait for the first backup. This Job
 # uses the claim at once. It is no hook, because those run after the wait.
 apiVersion: batch/v1
@@ -19,9 +21,11 @@ spec:
     {{- $pod | nindent 4 }}
 {{- end }}
 {{- end }}
+{{- end }}
 
-{{- /* Labelled like the pods of kuberaft.apiJob, and placed like those of the backups. */}}
+{{- /* Labelled like the pods of kuberaft.apiJob, and placed like those of the claim's component. */}}
 {{- define "kuberaft.bind.pod" -}}
+{{- with .root -}}
 metadata:
   labels:
     app.kubernetes.io/part-of: {{ quote .Release.Name }}
@@ -52,7 +56,7 @@ spec:
       securityContext:
         {{- toYaml .Values.securityContext | nindent 8 }}
   {{- range $field := list "nodeSelector" "tolerations" "affinity" }}
-  {{- with get $.Values.backup $field }}
+  {{- with get (get $.root.Values $.component | default dict) $field }}
   {{ $field }}:
     {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -60,5 +64,6 @@ spec:
   volumes:
     - name: backups
       persistentVolumeClaim:
-        claimName: {{ include "kuberaft.backup" . }}
+        claimName: {{ $.name }}
+{{- end }}
 {{- end }}

@@ -84,7 +84,7 @@ spec:
   {{- $interval := .Values.archive.interval }}
   {{- $seconds := mulf (regexFind "^[0-9]+" $interval) (get (dict "ms" 0.001 "s" 1 "m" 60) (regexFind "[a-z]+$" $interval)) }}
   {{- if gt (mulf 2 $seconds) (float64 $numbers.archiveSeconds) }}
-  {{- fail (printf "metrics.prometheusRule.thresholds.archiveSeconds must be at least twice archive.interval (%s)" $interval) }}
+  {{- include "kuberaft.reject" (list $ (printf "metrics.prometheusRule.thresholds.archiveSeconds must be at least twice archive.interval (%s)" $interval)) }}
   {{- end }}
   {{- end }}
   {{- with ((.Values.resources).limits).memory }}

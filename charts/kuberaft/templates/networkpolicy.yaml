@@ -53,7 +53,7 @@ spec:
       {{- end }}
     {{- else }}
     {{- if $policy.sidecarFrom }}
-    {{- fail "networkPolicy.sidecarFrom has no effect: no container of extraContainers declares a port of its own" }}
+    {{- include "kuberaft.reject" (list $ "networkPolicy.sidecarFrom has no effect: no container of extraContainers declares a port of its own") }}
     {{- end }}
     {{- end }}
 {{- if (.Values.archive).enabled }}

@@ -8,11 +8,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- include "kuberaft.labels" . | nindent 4 }}
-  {{- if include "kuberaft.auth.bindsReviews" . }}
-  annotations:
-    kuberaft.io/token-review: "true"
-  {{- end }}
+    {{- include "kuberaft.role.labels" . | nindent 4 }}
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -52,21 +48,15 @@ rules:
     resourceNames: [{{ include "kuberaft.peerSecret" . }}]
     verbs: [get, patch]
   {{- end }}
-  {{- with include "kuberaft.auth.document" . | fromYaml }}
+  {{- with include "kuberaft.auth.document" . }}
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ include "kuberaft.auth.configMap" $ }}]
     verbs: [get]
-  {{- $secrets := list }}
-  {{- range .users }}
-  {{- with .passwordSecret }}
-  {{- $secrets = append $secrets .name }}
-  {{- end }}
-  {{- end }}
-  {{- with $secrets }}
+  {{- with include "kuberaft.auth.passwordSecrets" . | fromJsonArray }}
   - apiGroups: [""]
     resources: [secrets]
-    resourceNames: {{ uniq . | toJson }}
+    resourceNames: {{ toJson . }}
     verbs: [get]
   {{- end }}
   {{- end }}
@@ -83,9 +73,11 @@ rules:
     resources: [jobs]
     verbs: [get, delete]
   {{- end }}
-  {{- /* Members up to 0.1.2 need events.k8s.io, which Kubernetes' role `admin` cannot grant. */}}
-  {{- $hadOldGroup := has "events.k8s.io" (include "kuberaft.live.eventGroups" . | fromJsonArray) }}
-  - apiGroups: [""{{ if or $hadOldGroup (regexMatch `^v?0\.1\.[0-2]$` (toString .Values.image.tag)) }}, events.k8s.io{{ end }}]
+  {{- if include "kuberaft.role.keptLabels" . }}
+  - apiGroups: [events.k8s.io]
+  {{- else }}
+  - apiGroups: [""{{ if include "kuberaft.role.hasOldProgram" . }}, events.k8s.io{{ end }}]
+  {{- end }}
     resources: [events]
     verbs: [create, patch]
 ---
@@ -95,7 +87,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- include "kuberaft.labels" . | nindent 4 }}
+    {{- include "kuberaft.role.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role

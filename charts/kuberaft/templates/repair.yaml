@@ -1,6 +1,6 @@
 {{- $mode := default "upgrade" (.Values.repairJob).mode }}
 {{- if and (eq $mode "always") (not .Values.persistence.enabled) }}
-{{- fail "repairJob.mode=always needs persistence.enabled: replacing the pods would delete their data" }}
+{{- include "kuberaft.reject" (list $ "repairJob.mode=always needs persistence.enabled: replacing the pods would delete their data") }}
 {{- end }}
 {{- $isWanted := or (eq $mode "always") (and (eq $mode "upgrade") .Release.IsUpgrade) }}
 {{- /* A recovery stops and starts the pods itself. */}}

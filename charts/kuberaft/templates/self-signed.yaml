@@ -1,10 +1,10 @@
 {{- if .Values.tls.selfSigned.enabled }}
 {{- $tls := .Values.tls }}
 {{- if not (include "kuberaft.tls.client" .) }}
-{{- fail "tls.selfSigned.enabled needs tls.enabled and tls.client.enabled" }}
+{{- include "kuberaft.reject" (list $ "tls.selfSigned.enabled needs tls.enabled and tls.client.enabled") }}
 {{- end }}
 {{- if or $tls.certManager.enabled $tls.secretName $tls.client.secretName }}
-{{- fail "choose one of tls.selfSigned.enabled, tls.certManager.enabled and a Secret of your own" }}
+{{- include "kuberaft.reject" (list $ "choose one of tls.selfSigned.enabled, tls.certManager.enabled and a Secret of your own") }}
 {{- end }}
 
 {{- $authorityName := printf "%s-ca" (include "kuberaft.fullname" .) }}

@@ -16,7 +16,7 @@ so long that they are truncated. Their pods would then mix. Dependencies share n
 {{- $key := print "kuberaft: " $name }}
 {{- $owner := get $.Release $key | default $own }}
 {{- if ne $owner $own }}
-{{- fail (printf "%s and %s both get %s: give one of them another %s" $own $owner $name $value) }}
+{{- include "kuberaft.reject" (list $ (printf "%s and %s both get %s: give one of them another %s" $own $owner $name $value)) }}
 {{- end }}
 {{- $_ := set $.Release $key $own }}
 {{- end }}

@@ -1,21 +1,21 @@
 {{- range $value := list "toRevision" "toTime" "timeline" "acceptEnd" "cluster" "extraEnv" "extraVolumes" "extraVolumeMounts" }}
 {{- if and (get $.Values.restore $value) (not $.Values.restore.url) }}
-{{- fail (printf "restore.%s has no effect without restore.url: remove it" $value) }}
+{{- include "kuberaft.reject" (list $ (printf "restore.%s has no effect without restore.url: remove it" $value)) }}
 {{- end }}
 {{- end }}
 {{- with .Values.restore }}
 {{- if and .toRevision .toTime }}
-{{- fail "restore.toRevision and restore.toTime exclude each other" }}
+{{- include "kuberaft.reject" (list $ "restore.toRevision and restore.toTime exclude each other") }}
 {{- end }}
 {{- if and (or .toRevision .toTime .timeline .acceptEnd .cluster) (hasSuffix ".snapshot" .url) }}
-{{- fail "restore.toRevision, toTime, timeline, acceptEnd and cluster need the URL of an archive, but restore.url names a single backup" }}
+{{- include "kuberaft.reject" (list $ "restore.toRevision, toTime, timeline, acceptEnd and cluster need the URL of an archive, but restore.url names a single backup") }}
 {{- end }}
 {{- end }}
 {{- if and (.Values.backupEncryption).secretName (not (or .Values.backup.enabled (.Values.archive).enabled .Values.restore.url)) }}
-{{- fail "backupEncryption.secretName has no effect without backup.enabled, archive.enabled or restore.url" }}
+{{- include "kuberaft.reject" (list $ "backupEncryption.secretName has no effect without backup.enabled, archive.enabled or restore.url") }}
 {{- end }}
 {{- if and .Values.strictSpread (or .Values.topologySpreadConstraints (.Values.affinity).podAntiAffinity) }}
-{{- fail "strictSpread has no effect with topologySpreadConstraints or affinity.podAntiAffinity, which replace the chart's rules: remove one of them" }}
+{{- include "kuberaft.reject" (list $ "strictSpread has no effect with topologySpreadConstraints or affinity.podAntiAffinity, which replace the chart's rules: remove one of them") }}
 {{- end }}
 {{- include "kuberaft.follow.check" . }}
 {{- $sourceSecrets := include "kuberaft.follow.secrets" . | trim }}
@@ -33,7 +33,8 @@ metadata:
   {{- $isNull := kindIs "invalid" .Values.replicaCount }}
   {{- $given := or (not $isNull) (dig "metadata" "annotations" "kuberaft.io/chart-replica-count" "" $live) }}
   {{- $cronJobs := include "kuberaft.backup.watchedCronJobs" . | fromJsonArray }}
-  {{- if or $given $cronJobs (.Values.upgrade).partition .Values.leaderZone .Values.readNodeZones .Values.statefulSetAnnotations }}
+  {{- $ofRevision := include "kuberaft.revisionAnnotations" . }}
+  {{- if or $given $cronJobs $ofRevision (.Values.upgrade).partition .Values.leaderZone .Values.readNodeZones .Values.statefulSetAnnotations }}
   annotations:
     {{- with .Values.leaderZone }}
     kuberaft.io/leader-zone: {{ . | quote }}
@@ -49,6 +50,9 @@ metadata:
     {{- end }}
     {{- if $given }}
     kuberaft.io/chart-replica-count: {{ ternary "none" .Values.replicaCount $isNull | quote }}
+    {{- end }}
+    {{- with $ofRevision }}
+    {{- . | nindent 4 }}
     {{- end }}
     {{- with .Values.statefulSetAnnotations }}
     {{- toYaml . | nindent 4 }}

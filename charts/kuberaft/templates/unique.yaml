@@ -7,7 +7,7 @@ and Helm 4 fails half way through. So the chart refuses such values before anyth
 {{- range .list }}
 {{- $key := toString (get . $.key) }}
 {{- if hasKey $seen $key }}
-{{- fail (printf "two %s have the %s %s; the chart may use it itself" $.what $.key $key) }}
+{{- include "kuberaft.reject" (list $.root (printf "two %s have the %s %s; the chart may use it itself" $.what $.key $key)) }}
 {{- end }}
 {{- $_ := set $seen $key true }}
 {{- end }}
@@ -26,16 +26,16 @@ and Helm 4 fails half way through. So the chart refuses such values before anyth
 {{- end }}
 {{- range $pods }}
 {{- $containers := concat .containers (default list .initContainers) }}
-{{- include "kuberaft.unique" (dict "what" "containers" "key" "name" "list" $containers) }}
-{{- include "kuberaft.unique" (dict "what" "volumes" "key" "name" "list" .volumes) }}
+{{- include "kuberaft.unique" (dict "root" $ "what" "containers" "key" "name" "list" $containers) }}
+{{- include "kuberaft.unique" (dict "root" $ "what" "volumes" "key" "name" "list" .volumes) }}
 {{- range $containers }}
-{{- include "kuberaft.unique" (dict "what" "variables" "key" "name" "list" .env) }}
-{{- include "kuberaft.unique" (dict "what" "ports" "key" "containerPort" "list" .ports) }}
-{{- include "kuberaft.unique" (dict "what" "mounts" "key" "mountPath" "list" .volumeMounts) }}
+{{- include "kuberaft.unique" (dict "root" $ "what" "variables" "key" "name" "list" .env) }}
+{{- include "kuberaft.unique" (dict "root" $ "what" "ports" "key" "containerPort" "list" .ports) }}
+{{- include "kuberaft.unique" (dict "root" $ "what" "mounts" "key" "mountPath" "list" .volumeMounts) }}
 {{- if has (include "kuberaft.encryption.flag" $) (compact (default list .args)) }}
 {{- range .env }}
 {{- if hasSuffix "_ENCRYPTION_KEY_FILE" .name }}
-{{- fail (printf "%s has no effect with backupEncryption.secretName: remove one of them" .name) }}
+{{- include "kuberaft.reject" (list $ (printf "%s has no effect with backupEncryption.secretName: remove one of them" .name)) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -43,5 +43,5 @@ and Helm 4 fails half way through. So the chart refuses such values before anyth
 {{- end }}
 {{- /* The StatefulSet controller adds this volume to each pod. */}}
 {{- $data := list (dict "name" "data") }}
-{{- include "kuberaft.unique" (dict "what" "volumes" "key" "name" "list" (concat (default list .Values.extraVolumes) (default list .Values.restore.extraVolumes) $data)) }}
-{{- include "kuberaft.checkMounts" (dict "value" "restore" "mounts" .Values.restore.extraVolumeMounts "volumes" (concat (default list (first $pods).volumes) $data)) }}
+{{- include "kuberaft.unique" (dict "root" $ "what" "volumes" "key" "name" "list" (concat (default list .Values.extraVolumes) (default list .Values.restore.extraVolumes) $data)) }}
+{{- include "kuberaft.checkMounts" (dict "root" $ "value" "restore" "mounts" .Values.restore.extraVolumeMounts "volumes" (concat (default list (first $pods).volumes) $data)) }}

@@ -77,4 +77,5 @@ archive:
   persistence: { size: 1Gi, storageClassName: slow, accessModes: [ReadWriteMany], annotations: { a: b } }
   podLabels: { a: b }
 backupEncryption: { secretName: backup-key, key: keys.txt }
+skipChecks: { peers: true }
 waitJob: { enabled: true, timeoutSeconds: 60, resources: { limits: { memory: 64Mi } } }

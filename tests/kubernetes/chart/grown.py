@@ -18,6 +18,8 @@ COMPONENTS = ("backup", "archive")
 RELEASED = ("63e98ed1", "f7ae5c32", "30c8a0f1")
 CLASS = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "elastic"},
          "provisioner": "example.org/none", "allowVolumeExpansion": True}
+PROTECTION = {"helm.sh/resource-policy": "keep", "kustomize.toolkit.fluxcd.io/prune": "disabled",
+              "argocd.argoproj.io/sync-options": "Prune=false,Delete=false"}
 
 
 def for_both(setting: str) -> str:
@@ -95,6 +97,25 @@ def check_released(release: Release) -> None:
     claims.expect(release.rollback(1), "good", "10Gi")
     claims.expect(release.set("image.tag=again"), "again", "10Gi")
     claims.expect(release.set(for_both("enabled=false")), "again", "10Gi")
+    claims.expect(release.rollback(2), "new", "10Gi")
+
+
+def check_unused(release: Release) -> None:
+    """Claims that are out of use keep their protection, outlast the StatefulSet, and stay deleted."""
+    claims = Claims(release)
+    claims.expect(release.set(f"image.tag=bad,{for_both('enabled=false')}"), "bad", "10Gi")
+    output(release.kubectl, "delete", release.stateful_set)
+    claims.expect(release.set("image.tag=worse"), "worse", "10Gi")
+    if not all(PROTECTION.items() <= claim["metadata"]["annotations"].items() for claim in claims.read()):
+        raise Failed("a claim that is out of use could be pruned")
+    claims.expect(release.rollback(1), "good", "10Gi")
+    claims.expect(release.rollback(3), "worse", "10Gi")
+    # No controller removes the finalizer.
+    claims.patch({"metadata": {"finalizers": None}})
+    output(release.kubectl, "delete", *claims.names)
+    release.expect(release.set("image.tag=last"), 3, "last")
+    if output(release.kubectl, "get", *claims.names, "--ignore-not-found", "--output=name"):
+        raise Failed("an upgrade brings back a claim that is out of use")
 
 
 def main() -> None:
@@ -110,6 +131,7 @@ def main() -> None:
             check_grown_by_value(Release(helm, kubectl, f"{name}-value", f"--set={ENABLED}"))
             check_grown_by_kubectl(Release(helm, kubectl, f"{name}-kubectl"))
             check_rollbacks(Release(helm, kubectl, f"{name}-no-hooks", f"--set={ENABLED}", "--no-hooks"))
+            check_unused(Release(helm, kubectl, f"{name}-unused", f"--set={ENABLED}"))
             for commit in RELEASED:
                 chart = str(Path(f"{commit}.tgz").resolve())
                 output("git", "-C", str(ROOT), "archive", f"--output={chart}", f"{commit}:charts")

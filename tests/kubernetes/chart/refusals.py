@@ -7,8 +7,10 @@ Uses an API server without controllers, like scaled.py. The test creates the pod
 """
 
 import json
+import re
 from pathlib import Path
 
+from peer_secrets import peer_secrets
 from scaled import Failed, Release, api_server, output, script, tool
 
 REFUSED = {
@@ -20,7 +22,6 @@ REFUSED = {
     "upgrade.partition=2,ports.client=8001": "ports.client cannot be tried",
     "valueBytesMax=4MiB": "requestBytesMax must be larger",
     "resources.limits.memory=128Mi": "below resources.requests.memory",
-    "serviceAccount.create=false,serviceAccount.name=absent": "Create it first",
     "maxMembers=2": "Scale down first",
     "fullnameOverride=other": "would start empty",
     "nameOverride=other": "would start empty",
@@ -51,6 +52,8 @@ def expect_refusal(release, value, reason):
         said = str(error)
     if reason not in said or "Nothing was changed" not in said:
         raise Failed(f"{value} is not refused with '{reason}': {said}")
+    # Only a dry run, because Kubernetes rejects some of these changes itself.
+    output(*release.set(f"{value},{re.search(r'skipChecks[.][A-Za-z]+=true', said)[0]}"), "--dry-run=server")
 
 
 def check_refusals(release):
@@ -69,8 +72,22 @@ def check_refusals(release):
 
 def check_trust(release):
     start_pods(release)
-    expect_refusal(release, "tls.peer.secretName=second", "no CA in common")
+    for secret in ("second", "rsa", "ed25519"):
+        expect_refusal(release, f"tls.peer.secretName={secret}", "no CA in common")
     release.expect(release.set("tls.peer.secretName=both"), 3, "good")
+    release.expect(release.set("tls.peer.secretName=second,skipChecks.peers=true"), 3, "good")
+
+
+def check_old_program(release):
+    start_pods(release)
+    expect_refusal(release, "image.tag=next,upgrade.partition=2", "would ignore upgrade.partition")
+
+
+def check_missing_account(release):
+    for account, is_warned in (("absent", True), ("present", False)):
+        notes = output(*release.set(f"serviceAccount.create=false,serviceAccount.name={account}"))
+        if (f"until the ServiceAccount {account} exists" in notes) != is_warned:
+            raise Failed(f"the notes are wrong about the account '{account}': {notes}")
 
 
 def check_old_pods_keep_what_they_need(release):
@@ -94,15 +111,19 @@ def main():
     kubectl = tool("kubectl")
     helms = {name: tool(name) for name in ("helm", "helm4")}
     with api_server(kubectl):
-        for name, bodies in {"first": ["AAAA"], "second": ["BBBB"], "both": ["BBBB", "AAAA"]}.items():
-            bundle = "".join(f"-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n" for body in bodies)
-            output(kubectl, "create", "secret", "generic", name, f"--from-literal=ca.crt={bundle}")
+        output(kubectl, "create", "serviceaccount", "present")
+        for name, files in peer_secrets().items():
+            literals = [f"--from-literal={key}={text}" for key, text in files.items()]
+            output(kubectl, "create", "secret", "generic", name, *literals)
         for name, helm in helms.items():
-            check_refusals(Release(helm, kubectl, f"{name}-refused", "--set=backup.enabled=true"))
+            backups = "--set=backup.enabled=true,backup.persistence.storageClassName=slow"
+            check_refusals(Release(helm, kubectl, f"{name}-refused", backups))
             check_trust(Release(helm, kubectl, f"{name}-trust", "--set=tls.peer.secretName=first"))
+            check_old_program(Release(helm, kubectl, f"{name}-old", "--set=image.tag=0.1.2"))
+            check_missing_account(Release(helm, kubectl, f"{name}-account"))
             secured = "--set=auth.tokenReview=true,tls.enabled=true,tls.selfSigned.enabled=true"
             check_old_pods_keep_what_they_need(Release(helm, kubectl, f"{name}-kept", secured))
-            print(f"ok: {name} refuses {len(REFUSED) + 1} changes, and keeps what old pods need", flush=True)
+            print(f"ok: {name} refuses {len(REFUSED) + 4} changes unless told otherwise, and keeps what old pods need", flush=True)
 
 
 if __name__ == "__main__":

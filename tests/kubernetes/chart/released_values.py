@@ -7,6 +7,7 @@ Each file is rendered with today's defaults, and with the release's, which `--re
 server without controllers, like scaled.py.
 """
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -17,6 +18,7 @@ RELEASED = ("d7f9d58", "c044eec", "68e99d8", "542dbfd", "63e98ed1", "f7ae5c32", 
 WAYS = {"plain": [], "bare": ["--no-hooks"]}
 # No later chart renders with the defaults of the first, so it is upgraded only as the manual says.
 NOT_REUSABLE = RELEASED[0]
+KEEPS_ROLE = "f7ae5c32"
 UPGRADES = ("--reuse-values", "--reset-then-reuse-values")
 
 
@@ -35,6 +37,13 @@ def check_values(helm, folder, tests):
     return len(files)
 
 
+def expect_event_groups(release, expected):
+    rules = json.loads(output(release.kubectl, "get", "role", f"{release.name}-kuberaft", "--output=json"))["rules"]
+    found = [group for rule in rules if "events" in rule["resources"] for group in rule["apiGroups"]]
+    if found != expected:
+        raise Failed(f"the members of {release.name} may publish Events in {found}; expected {expected}")
+
+
 def check_helm(helm, kubectl, folder):
     for (way, flags), upgrade in zip(WAYS.items(), UPGRADES, strict=True):
         name = f"{Path(helm).name}-{folder.name}-{way}"
@@ -42,8 +51,11 @@ def check_helm(helm, kubectl, folder):
         reuse = UPGRADES[1] if folder.name == NOT_REUSABLE else upgrade
         release.expect(release.upgrade(reuse, "--set=image.tag=new", *flags), 3, "new")
         output(kubectl, "get", "pvc", f"{name}-kuberaft-backup")
-        if "events.k8s.io" not in output(kubectl, "get", "role", f"{name}-kuberaft", "--output=json"):
-            raise Failed(f"the members of {name} can no longer publish Events")
+        # The members of 0.1.2 keep their group for one upgrade. The role `admin` can grant only the core one.
+        expect_event_groups(release, ["events.k8s.io"] if folder.name == KEEPS_ROLE else [""])
+        if folder.name == KEEPS_ROLE:
+            release.expect(release.upgrade(reuse, "--set=image.tag=newer", *flags), 3, "newer")
+            expect_event_groups(release, [""])
         release.expect([*release.rollback(1), *flags], 3, "good")
 
 

@@ -74,6 +74,29 @@ def check_pruning(helm):
                 problem(f"{helm}: with {own}, the claim lacks one of {kept}")
 
 
+def check_unused(helm, chart):
+    """A claim that is out of use stays in the release, unless `--wait` would wait for it in vain or somebody wants it gone."""
+    keep = {"meta.helm.sh/release-name": "kv", "helm.sh/resource-policy": "keep"}
+    old, new = "2001-01-01T00:00:00Z", "2201-01-01T00:00:00Z"
+    for phase, about, has_claim, has_job in [
+        ("Bound", {"creationTimestamp": old}, True, False),
+        ("Pending", {"creationTimestamp": new}, True, True),
+        ("Pending", {"creationTimestamp": old}, False, False),
+        ("Bound", {"creationTimestamp": old, "deletionTimestamp": old}, False, False),
+        ("Bound", {"creationTimestamp": old, "annotations": keep | {"helm.sh/resource-policy": "delete"}}, False, False),
+        ("Bound", {"creationTimestamp": old, "annotations": keep | {"meta.helm.sh/release-name": "other"}}, False, False),
+    ]:
+        claim = {"metadata": {"labels": {"app.kubernetes.io/name": "kuberaft"}, "annotations": keep} | about,
+                 "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "7Gi"}}},
+                 "status": {"phase": phase}}
+        (chart / "one.json").write_text(json.dumps(claim))
+        found = helm_template(helm, "--is-upgrade", chart=str(chart))
+        claims = sum(each["kind"] == "PersistentVolumeClaim" for each in found)
+        jobs = sum("-bind-" in each["metadata"]["name"] for each in found)
+        if (claims, jobs) != (2 * has_claim, 2 * has_job):
+            problem(f"{helm}: unused claims that are {phase}, with {about}: {claims} claims and {jobs} Jobs are rendered")
+
+
 def main():
     with tempfile.TemporaryDirectory() as folder:
         chart = shutil.copytree(CHART, Path(folder, "kuberaft"))
@@ -82,6 +105,7 @@ def main():
             template.write_text(text.replace(f"{LOOKUP} .root.Release.Namespace .name", 'fromJson (.root.Files.Get "one.json")'))
         for helm in helms():
             check_claims(helm, chart)
+            check_unused(helm, chart)
             check_pruning(helm)
             for values, sentence in NOTES.items():
                 if sentence not in notes(helm, "--is-upgrade", "--set", values):

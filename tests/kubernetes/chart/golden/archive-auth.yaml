@@ -177,6 +177,9 @@ added:
         appProtocol: http
 changed:
   StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"backup":""}'
+      is: '{"archive":"","backup":""}'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_LOG_RETENTION_BYTES]:
       is:
         name: KUBERAFT_LOG_RETENTION_BYTES

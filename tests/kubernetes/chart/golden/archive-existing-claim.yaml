@@ -21,3 +21,6 @@ changed:
     spec.template.spec.volumes[archive].persistentVolumeClaim.claimName:
       was: kv-kuberaft-archive
       is: nfs
+  StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"archive":""}'

@@ -31,3 +31,6 @@ changed:
           claimName: kv-kuberaft-archive
     spec.template.spec.serviceAccountName:
       is: archiver
+  StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"archive":""}'

@@ -39,6 +39,9 @@ changed:
     spec.storageClassName:
       is: slow
   StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"archive":""}'
+      is: '{"archive":"slow"}'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_LOG_RETENTION_BYTES].value:
       was: 256MiB
       is: 1.5GiB

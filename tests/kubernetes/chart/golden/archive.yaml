@@ -167,6 +167,8 @@ added:
         appProtocol: http
 changed:
   StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      is: '{"archive":""}'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_LOG_RETENTION_BYTES]:
       is:
         name: KUBERAFT_LOG_RETENTION_BYTES

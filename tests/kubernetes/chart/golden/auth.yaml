@@ -76,9 +76,6 @@ changed:
           secretName: kv-kuberaft-peer
           defaultMode: 288
   Role *:
-    metadata.annotations:
-      is:
-        kuberaft.io/token-review: 'true'
     rules:
       was:
       - apiGroups:
@@ -283,6 +280,8 @@ changed:
         - create
         - patch
   StatefulSet *:
+    metadata.annotations.kuberaft.io/token-review:
+      is: 'true'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE].value:
       was: kv-kuberaft.default
       is: kv.example.org

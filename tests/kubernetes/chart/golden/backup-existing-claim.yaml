@@ -6,3 +6,6 @@ changed:
     spec.jobTemplate.spec.template.spec.volumes[backups].persistentVolumeClaim.claimName:
       was: kv-kuberaft-backup
       is: nfs
+  StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"backup":""}'

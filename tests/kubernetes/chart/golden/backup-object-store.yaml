@@ -121,3 +121,5 @@ changed:
     metadata.annotations.kuberaft.io/cron-jobs:
       was: kv-kuberaft-backup
       is: kv-kuberaft-backup,kv-kuberaft-backup-check
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"backup":""}'

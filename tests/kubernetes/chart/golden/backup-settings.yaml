@@ -54,3 +54,7 @@ changed:
       is: 2Gi
     spec.storageClassName:
       is: slow
+  StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"backup":""}'
+      is: '{"backup":"slow"}'

@@ -368,3 +368,5 @@ changed:
   StatefulSet *:
     metadata.annotations.kuberaft.io/cron-jobs:
       is: kv-kuberaft-backup
+    metadata.annotations.kuberaft.io/claims:
+      is: '{"backup":""}'

@@ -1,9 +1,9 @@
 added:
-  Job *-recover-bfe148:
+  Job *-recover-c852c5:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-bfe148
+      name: kv-kuberaft-recover-c852c5
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

@@ -1,9 +1,9 @@
 added:
-  Job *-repair-5d0feb:
+  Job *-repair-a58c70:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-5d0feb
+      name: kv-kuberaft-repair-a58c70
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

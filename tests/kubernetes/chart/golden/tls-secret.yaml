@@ -588,6 +588,8 @@ changed:
   StatefulSet *:
     metadata.annotations.kuberaft.io/cron-jobs:
       is: kv-kuberaft-backup
+    metadata.annotations.kuberaft.io/claims:
+      is: '{"backup":""}'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_PEER_SECRET]:
       was:
         name: KUBERAFT_KUBE_PEER_SECRET

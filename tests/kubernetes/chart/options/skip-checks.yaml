@@ -1,0 +1,1 @@
+skipChecks: { peers: true, values: true }
