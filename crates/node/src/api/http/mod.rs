@@ -5,6 +5,7 @@
 
 mod activity;
 mod auth;
+mod authority;
 mod buffers;
 mod cluster;
 mod compact;

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::time::{interval, sleep, timeout};
 
 use super::activity::{Activity, InProgress, ResponseBody};
+use super::authority::ValidAuthorities;
 use super::buffers::{Buffers, Output, StallTimer};
 use super::executor::RequestExecutor;
 use super::gate::{Fragments, Gate, GateResult, RequestLines, is_grpc, seal};
@@ -403,7 +404,7 @@ async fn serve_connection(
     let executor = RequestExecutor::default();
     let builder = connection_builder(&checked.connections, &activity, executor.clone());
     let mut connection = pin!(builder.serve_connection_with_upgrades(
-        TokioIo::new(JoinedFrames::new(wire, Arc::clone(&activity.buffers))),
+        TokioIo::new(JoinedFrames::new(ValidAuthorities::new(wire), Arc::clone(&activity.buffers))),
         service
     ));
     let mut idle_check = interval(idle_timeout.max(Duration::from_millis(1)));

@@ -16,14 +16,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::buffers::{Buffers, SMALL_READ_BYTES};
 use super::resets::{CALM_DOWN, ResetMeter};
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Three bytes of length, then type, flags and stream.
-const HEAD_BYTES: usize = 9;
+pub(super) const HEAD_BYTES: usize = 9;
 const LENGTH_BYTES: usize = 3;
 /// Type and flags of a DATA frame that has no padding and does not end its stream.
 const PLAIN_DATA: &[u8] = &[0, 0];
 /// The size that every endpoint accepts.
-const PAYLOAD_BYTES_MAX: usize = 16 << 10;
+pub(super) const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 /// A connection whose frames are joined as far as they come with one read. Other protocols pass unchanged.
 /// After a storm of resets, its flush fails with [`io::ErrorKind::QuotaExceeded`].
@@ -39,7 +39,7 @@ pub(super) struct JoinedFrames<S> {
     buffers: Arc<Buffers>,
 }
 
-fn payload_bytes(head: &[u8]) -> usize {
+pub(super) fn payload_bytes(head: &[u8]) -> usize {
     u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize
 }
 

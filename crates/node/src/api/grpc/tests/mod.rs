@@ -332,23 +332,40 @@ async fn a_node_that_starts_refuses_a_watch_with_an_error_after_which_clients_tr
 }
 
 #[tokio::test]
-async fn an_authority_that_is_no_host_ends_only_its_own_stream() {
+async fn an_authority_that_is_no_host_is_served_by_grpc_and_is_no_allowed_host_for_http() {
     const HEADERS: u8 = 1;
-    const RESET: u8 = 3;
     let server = TestServer::start().await;
-    let mut socket = tokio::net::TcpStream::connect(server.addr).await.unwrap();
-    socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
-    for (stream, authority, expected) in [(1, "#initially=[a:2379]", RESET), (3, "localhost", HEADERS)] {
-        // A complete request for `/`, by the static table of RFC 7541.
-        let bytes = u8::try_from(authority.len()).unwrap();
-        let request = [0, 0, 5 + bytes, HEADERS, 5, 0, 0, 0, stream, 0x82, 0x86, 0x84, 1, bytes];
-        socket.write_all(&[&request, authority.as_bytes()].concat()).await.unwrap();
-        let mut head = [0; 9];
-        while head[8] != stream {
-            socket.read_exact(&mut head).await.unwrap();
-            socket.read_exact(&mut vec![0; u16::from_be_bytes([head[1], head[2]]).into()]).await.unwrap();
+    for authority in
+        ["#initially=[a:2379]", "a:2379,b:2379", "a:1%2Cb:2", "tmp%2Fetcd.sock", "/tmp/etcd.sock"]
+    {
+        let mut socket = tokio::net::TcpStream::connect(server.addr).await.unwrap();
+        socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+        let (mut encoder, mut decoder) = (loona_hpack::Encoder::new(), loona_hpack::Decoder::new());
+        let grpc = [
+            (":method", "POST"),
+            (":path", "/etcdserverpb.Lease/LeaseLeases"),
+            ("content-type", "application/grpc"),
+        ];
+        let http = [(":method", "GET"), (":path", "/v1/kv"), ("accept", "*/*")];
+        // Later requests name the authority by its place in the table.
+        for (stream, headers, status) in [(1, grpc, "200"), (3, http, "421"), (5, grpc, "200")] {
+            let headers = [(":scheme", "http"), (":authority", authority)].into_iter().chain(headers);
+            let block = encoder.encode(headers.map(|(name, value)| (name.as_bytes(), value.as_bytes())));
+            let head = [0, 0, u8::try_from(block.len()).unwrap(), HEADERS, 4, 0, 0, 0, stream];
+            let empty_message = [0, 0, 5, 0, 1, 0, 0, 0, stream, 0, 0, 0, 0, 0];
+            socket.write_all(&[&head, &block[..], &empty_message].concat()).await.unwrap();
+            let found = loop {
+                let mut head = [0; 9];
+                socket.read_exact(&mut head).await.unwrap();
+                let mut payload = vec![0; u16::from_be_bytes([head[1], head[2]]).into()];
+                socket.read_exact(&mut payload).await.unwrap();
+                let headers = if head[3] == HEADERS { decoder.decode(&payload).unwrap() } else { Vec::new() };
+                if head[8] == stream {
+                    break headers.into_iter().next().map(|(_, status)| status);
+                }
+            };
+            assert_eq!(found, Some(status.into()), "{authority} {stream}");
         }
-        assert_eq!(head[3], expected, "{authority}");
     }
 }
 
