@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::client::internal::connect_to_responsive;
 use crate::client::{Client, ClientError, Credentials, Endpoint};
 use crate::tls::Connector;
 
@@ -27,7 +28,7 @@ impl ClusterAccess {
     /// Connects without credentials.
     pub(crate) async fn dial(&self, endpoint: &Endpoint) -> Result<Client, ClientError> {
         let tls = self.tls.as_ref().filter(|_| endpoint.is_tls);
-        Client::connect_with(&endpoint.address.to_string(), tls).await
+        connect_to_responsive(&endpoint.address.to_string(), tls, self.timeout).await
     }
 
     /// Connects to one member.

@@ -42,6 +42,8 @@ pub enum RequestFailure {
     Forwarded,
     /// An earlier attempt has applied the transaction, and its reads cannot be repeated.
     ReadsGone,
+    /// An earlier attempt may have been applied, and its outcome is gone. This one was not applied.
+    Forgotten,
     /// This member cannot serve, and others can.
     Unfit,
     /// The same, for a write of which nothing was done.
@@ -135,7 +137,7 @@ impl RequestError {
         match self.failure {
             RequestFailure::Denied(refusal) => code_of(refusal),
             RequestFailure::Failed(code) => code,
-            RequestFailure::ReadsGone => ErrorCode::Compacted,
+            RequestFailure::ReadsGone | RequestFailure::Forgotten => ErrorCode::Compacted,
             // Released clients go on to the next member after this code.
             RequestFailure::Unfit | RequestFailure::WriteTurnedAway => ErrorCode::NoLeader,
             // The nearest of the released codes. No released function meets a stub or a source.
@@ -276,6 +278,10 @@ impl From<SubmitError> for RequestError {
         match error {
             SubmitError::Denied { refusal, .. } => refusal.into(),
             SubmitError::Txn(error) => error.into(),
+            SubmitError::Forgotten => Self {
+                failure: RequestFailure::Forgotten,
+                ..Self::new(ErrorCode::Compacted, error.to_string())
+            },
             SubmitError::ReadsGone { .. } => Self {
                 failure: RequestFailure::ReadsGone,
                 // It must not count as "not applied", which would invite a new attempt.

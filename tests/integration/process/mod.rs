@@ -40,6 +40,7 @@ mod input;
 mod interrupted;
 mod kills;
 mod leadership;
+mod long_lived;
 mod many_keys;
 mod members;
 mod object_store;

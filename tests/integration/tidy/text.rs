@@ -132,7 +132,7 @@ const RULES: &[Rule] = &[
 const COMPAT_ATTRIBUTE: &str =
     r#"#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]"#;
 
-/// Files that allow `deprecated` for a dependency's items: a key type of age.
+/// Files that allow `deprecated` for a dependency's items: rustls's provider for ring, and a key type of age.
 const OTHER_DEPRECATIONS: &[&str] = &["crates/client/src/tls/certificates.rs", "/keyring.rs"];
 
 /// Where a member decides, and the files in there that only show what they read. One parses a number, and one words a diagnosis.

@@ -116,7 +116,7 @@ impl ClusterClient {
         name: &IdempotencyKey,
     ) -> Result<PutResult, ClientError> {
         let request = |timeout| named(put_request(key, value.clone(), condition, Some(timeout))?, name);
-        parse_put(self.run(RequestKind::Named, &request).await)
+        parse_put(self.run(RequestKind::Idempotent, &request).await)
     }
 
     /// Deletes a key and returns the store's revision after it.
@@ -141,7 +141,7 @@ impl ClusterClient {
         name: &IdempotencyKey,
     ) -> Result<Revision, ClientError> {
         let request = |timeout| named(delete_request(key, condition, Some(timeout))?, name);
-        parse_delete(self.run(RequestKind::Named, &request).await)
+        parse_delete(self.run(RequestKind::Idempotent, &request).await)
     }
 
     /// What the first node that answers knows of itself and its cluster.

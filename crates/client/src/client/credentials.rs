@@ -16,9 +16,22 @@ use crate::types::Password;
 /// A token file is read again after this time. Kubernetes replaces a projected token minutes before it expires.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 
+/// What the header of a token from a login begins with.
+const LOGIN_TOKEN_START: &[u8] = b"Bearer kuberaft-token-";
+
 /// A password or a token. It is sent with each request, so use TLS on any network that others can read.
 #[derive(Clone)]
-pub struct Credentials(CredentialSource);
+pub struct Credentials {
+    source: CredentialSource,
+    successor: Arc<Mutex<Option<Successor>>>,
+}
+
+/// A token that a member has issued in place of a login token that is in use. Unlike that, it is still valid at the other members.
+struct Successor {
+    /// It counts only while the source has this token.
+    of: HeaderValue,
+    header: HeaderValue,
+}
 
 #[derive(Clone)]
 enum CredentialSource {
@@ -59,7 +72,7 @@ impl Credentials {
             return Err(invalid("a user name that contains a colon cannot be used with a password"));
         }
         let pair = BASE64_STANDARD.encode(format!("{name}:{}", password.expose()));
-        secret_header(&format!("Basic {pair}")).map(CredentialSource::Fixed).map(Self)
+        secret_header(&format!("Basic {pair}")).map(CredentialSource::Fixed).map(Self::of)
     }
 
     /// A token.
@@ -67,7 +80,7 @@ impl Credentials {
     /// # Errors
     /// It cannot be one.
     pub fn token(token: &str) -> io::Result<Self> {
-        bearer(token).map(CredentialSource::Fixed).map(Self)
+        bearer(token).map(CredentialSource::Fixed).map(Self::of)
     }
 
     /// The token in a file, such as a projected token of a service account. The client follows changes of the file.
@@ -77,13 +90,44 @@ impl Credentials {
     pub fn token_file(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
         let read = Mutex::new((Instant::now(), read_token(&path)?));
-        Ok(Self(CredentialSource::File(Arc::new((path, read)))))
+        Ok(Self::of(CredentialSource::File(Arc::new((path, read)))))
     }
 
     /// The value of the header `Authorization` for a request now.
     #[must_use]
     pub fn header(&self) -> HeaderValue {
-        let (path, last) = match &self.0 {
+        let given = self.given();
+        let successor = self.successor.lock().unwrap_or_else(PoisonError::into_inner);
+        successor
+            .as_ref()
+            .filter(|successor| successor.of == given)
+            .map_or(given, |successor| successor.header.clone())
+    }
+
+    fn of(source: CredentialSource) -> Self {
+        Self { source, successor: Arc::default() }
+    }
+
+    pub(crate) fn is_token(&self) -> bool {
+        !matches!(&self.source, CredentialSource::Fixed(header) if header.as_bytes().starts_with(b"Basic "))
+    }
+
+    /// Returns the header of the given token, if that is from a login.
+    pub(crate) fn login_token(&self) -> Option<HeaderValue> {
+        Some(self.given()).filter(|header| header.as_bytes().starts_with(LOGIN_TOKEN_START))
+    }
+
+    /// Sends `token` from now on, in place of the [login token](Self::login_token) `of`.
+    pub(crate) fn succeed(&self, of: HeaderValue, token: &HeaderValue) {
+        // A proxy may echo the request's header.
+        let header = token.to_str().ok().and_then(|token| bearer(token).ok());
+        if let Some(header) = header.filter(|header| header.as_bytes().starts_with(LOGIN_TOKEN_START)) {
+            *self.successor.lock().unwrap_or_else(PoisonError::into_inner) = Some(Successor { of, header });
+        }
+    }
+
+    fn given(&self) -> HeaderValue {
+        let (path, last) = match &self.source {
             CredentialSource::Fixed(header) => return header.clone(),
             CredentialSource::File(file) => &**file,
         };
@@ -114,7 +158,7 @@ mod tests {
         std::fs::write(&file, "\u{feff}first\r\n").unwrap();
         let credentials = Credentials::token_file(file.path()).unwrap();
         assert_eq!(credentials.header(), "Bearer first");
-        let CredentialSource::File(shared) = &credentials.0 else { panic!("it is a file") };
+        let CredentialSource::File(shared) = &credentials.source else { panic!("it is a file") };
         for (content, expected) in [("second", "Bearer second"), ("", "Bearer second")] {
             std::fs::write(&file, content).unwrap();
             shared.1.lock().unwrap().0 -= REREAD_INTERVAL;

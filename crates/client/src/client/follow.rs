@@ -28,6 +28,6 @@ impl ClusterClient {
                 json(&FollowRequest { action }),
             )
         };
-        parse_json::<FollowRequest>(&self.run(RequestKind::Named, &post).await?).map(drop)
+        parse_json::<FollowRequest>(&self.run(RequestKind::Idempotent, &post).await?).map(drop)
     }
 }

@@ -20,11 +20,20 @@ pub use super::diagnosis::{
 use super::wire::{ChangeResult, Consistency, FolderListing, StatusReport, StoreUsage};
 pub use crate::link::silence::SilenceReporter;
 use crate::link::silence::SilentEndpoints;
+pub use crate::link::{Addresses, connect_to_responsive};
 
 /// The seconds between the `progress` events of a quiet watch. A member that honours it repeats it in the response.
 pub const X_PROGRESS: HeaderName = HeaderName::from_static("x-kuberaft-progress-interval");
 /// The cluster's id, 16 hex digits. Members up to 0.1.2 do not send it with a watch.
 pub const X_CLUSTER: HeaderName = HeaderName::from_static("x-kuberaft-cluster");
+/// With a watch: the id of the cluster whose revisions this one continues, or `none`. Members up to 0.1.3 do not send it.
+pub const X_CONTINUES: HeaderName = HeaderName::from_static("x-kuberaft-continues");
+/// A log index that the member has applied. A write with an idempotency key sends back one from before its first attempt.
+pub const X_APPLIED: HeaderName = HeaderName::from_static("x-kuberaft-applied");
+/// In a request, it asks for a successor of an ageing login token. The response has that.
+pub const X_TOKEN: HeaderName = HeaderName::from_static("x-kuberaft-token");
+/// The code of a write that was refused because of its [`X_APPLIED`].
+pub const OUTCOME_FORGOTTEN: &str = "outcome_forgotten";
 /// The lease of a key that was read, or `none`. Members up to 0.1.2 do not send it.
 pub const X_LEASE: HeaderName = HeaderName::from_static("x-kuberaft-lease");
 

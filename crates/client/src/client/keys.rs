@@ -87,7 +87,7 @@ impl ClusterClient {
             let target = format!("/v1/kv?prefix={}&timeout={timeout}", encode(prefix));
             named(request(Method::DELETE, target, Bytes::new())?, name)
         };
-        parse_json(&self.run(RequestKind::Named, &delete).await?)
+        parse_json(&self.run(RequestKind::Idempotent, &delete).await?)
     }
 
     /// Carries out a transaction, once, as [`ClusterClient::put_once`] sets a key.
@@ -139,6 +139,6 @@ impl Link {
             let target = format!("/v1/txn?timeout={}", timeout_parameter(Some(timeout)));
             named(json_request(Method::POST, target, body.clone())?, name)
         };
-        parse_json(&self.run(RequestKind::Named, &post).await?)
+        parse_json(&self.run(RequestKind::Idempotent, &post).await?)
     }
 }

@@ -63,7 +63,7 @@ impl ClusterClient {
             let target = target(key, &[parameter, ("timeout", &timeout_parameter(Some(timeout)))]);
             named(with_condition(request(Method::PUT, target, value.clone())?, condition), name)
         };
-        parse_put(self.run(RequestKind::Named, &put).await)
+        parse_put(self.run(RequestKind::Idempotent, &put).await)
     }
 
     /// Renews a lease: its time begins again.

@@ -13,14 +13,20 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Response, StatusCode};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::policy::{Attempt, OVERLAP_BYTES_MAX, Probe, RequestKind, Retries, may_repeat};
+use super::policy::{Attempt, HEDGED_BYTES_MAX, Probe, RequestKind, Retries, Retry, has_code};
 use super::visit::{Channel, Visit, readiness_request};
 use super::{Link, refusal};
 use crate::client::connection::refused;
+use crate::client::internal::{OUTCOME_FORGOTTEN, X_APPLIED, X_TOKEN};
+use crate::client::wire::IDEMPOTENCY_KEY;
 use crate::client::{Answered, ClientError, ClientRequest, Problem, WriteOutcome};
 
 /// Makes a request for the time that is left. It is a trait object, so that the retry loop is compiled once and not for each caller.
 pub(crate) type BuildRequest<'a> = &'a (dyn Fn(Duration) -> Result<ClientRequest, ClientError> + Sync);
+
+/// After so many refusals, a write that was never applied goes without a bound. Other programs of its user are evicting outcomes
+/// faster than one round trip, and would otherwise starve it.
+const BOUND_REFUSALS_MAX: u32 = 3;
 
 /// The attempt that has succeeded.
 pub(super) struct Reply {
@@ -49,7 +55,12 @@ impl Link {
         kind: RequestKind,
         build: BuildRequest<'_>,
     ) -> Result<Reply, ClientError> {
-        let mut retries = Retries::new(self.policy(), kind, Instant::now());
+        let started = Instant::now();
+        if let Some(lookup) = self.settings.first_lookup() {
+            // The attempt reports a failure.
+            let _ = Box::pin(timeout(self.policy().timeout / 2, lookup)).await;
+        }
+        let mut retries = Retries::new(self.policy(), kind, started);
         if kind.is_write() && *self.family.starting_watches.borrow() > 0 {
             let mut starting = self.family.starting_watches.subscribe();
             let _ =
@@ -64,7 +75,10 @@ impl Link {
             }
             if retries.next().is_some_and(|due| due <= now) {
                 let attempt = retries.begin(now);
-                overtaken.extend(latest.take().inspect(|visit| self.leave(visit)));
+                if let Some(visit) = latest.take() {
+                    self.leave(&visit);
+                    overtaken.push(visit);
+                }
                 let visit = Arc::clone(latest.insert(self.visit(now)));
                 running.push(async move {
                     let mut was_sent = false;
@@ -103,7 +117,7 @@ impl Call<'_> {
             // An attempt that the call's deadline cut short says little about the member.
             self.link.note_silence(visit, waited);
         }
-        if may_repeat(self.kind, error) {
+        if self.link.policy().retry_after(self.kind, error) != Retry::Never {
             self.link.leave(visit);
         }
     }
@@ -114,8 +128,39 @@ impl Call<'_> {
         mut attempt: Attempt,
         was_sent: &mut bool,
     ) -> Result<Reply, ClientError> {
+        let doubts = &self.link.family.doubts;
+        let mut refusals = 0;
+        loop {
+            let (channel, mut request) = self.prepare(visit, &mut attempt).await?;
+            *was_sent = true;
+            let key = request.headers().get(IDEMPOTENCY_KEY).cloned();
+            let Some(key) = key.filter(|_| self.link.settings.policy.rules.bounds_writes()) else {
+                return self.exchange(visit, channel, request, attempt).await;
+            };
+            let (bound, is_alone) = doubts.begin(&key);
+            if !is_alone || refusals < BOUND_REFUSALS_MAX {
+                request.headers_mut().insert(X_APPLIED, bound.into());
+            }
+            let result = self.exchange(visit, channel, request, attempt).await;
+            let is_in_doubt = doubts.end(&key, result.as_ref().err());
+            match result {
+                // Nothing was forgotten, because nothing else was sent. The refusal has brought a current bound.
+                Err(error) if has_code(&error, OUTCOME_FORGOTTEN) && !is_in_doubt => refusals += 1,
+                Err(ClientError::Problem(problem)) if problem.code == OUTCOME_FORGOTTEN => {
+                    return Err(Problem { outcome: Some(WriteOutcome::Unknown), ..problem }.into());
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn prepare(
+        &self,
+        visit: &Arc<Visit>,
+        attempt: &mut Attempt,
+    ) -> Result<(Channel, ClientRequest), ClientError> {
         let connecting = async {
-            let channel = visit.channel(&self.link.settings).await?;
+            let channel = self.link.channel(visit).await?;
             match (attempt.probe, &channel) {
                 (Probe::None, _) | (_, Channel::Own { has_just_responded: true, .. }) => Ok(channel),
                 (probe, _) => Box::pin(self.probe(visit, channel, probe)).await,
@@ -126,19 +171,18 @@ impl Call<'_> {
         // The server gets a little less, so that its definite answer comes before the own deadline.
         let build = |until: Instant| (self.build)(until.saturating_duration_since(Instant::now()) * 9 / 10);
         let mut request = build(attempt.respond_by)?;
-        if self.extend_for(request.body(), &mut attempt) {
+        if self.extend_for(request.body(), attempt) {
             request = build(attempt.respond_by)?;
         }
         if attempt.requires_leader {
             request.headers_mut().insert("hasleader", HeaderValue::from_static("true"));
         }
-        *was_sent = true;
-        self.exchange(visit, channel, request, attempt).await
+        Ok((channel, request))
     }
 
     /// Gives an attempt more time if `body` is large, and returns whether it is.
     fn extend_for(&self, body: &impl Body, attempt: &mut Attempt) -> bool {
-        let is_large = body.size_hint().lower() > OVERLAP_BYTES_MAX;
+        let is_large = body.size_hint().lower() > HEDGED_BYTES_MAX;
         if is_large {
             self.is_transferring.store(true, Ordering::Relaxed);
             attempt.respond_by = attempt.transfer_by;
@@ -150,13 +194,21 @@ impl Call<'_> {
         &self,
         visit: &Arc<Visit>,
         mut channel: Channel,
-        request: ClientRequest,
+        mut request: ClientRequest,
         mut attempt: Attempt,
     ) -> Result<Reply, ClientError> {
+        let login = self.link.settings.credentials.as_ref().and_then(|it| Some((it, it.login_token()?)));
+        if login.is_some() {
+            request.headers_mut().insert(X_TOKEN, HeaderValue::from_static("renew"));
+        }
         let late = |_elapsed| ClientError::Timeout { sent: self.kind != RequestKind::Watch };
         let response = timeout_at(attempt.respond_by, channel.send(&self.link.settings, request)).await;
         let (head, body) = response.map_err(late)??.into_parts();
         self.link.note_response(visit);
+        self.link.family.doubts.note_applied(&head.headers);
+        if let (Some((credentials, token)), Some(successor)) = (login, head.headers.get(X_TOKEN)) {
+            credentials.succeed(token, successor);
+        }
         if self.kind == RequestKind::Watch && head.status == StatusCode::OK {
             let stream = Some(Box::new((body, channel, Arc::clone(visit))));
             return Ok(Reply { attempt, response: Response::from_parts(head, Bytes::new()), stream });
@@ -183,8 +235,9 @@ impl Call<'_> {
         let (head, body) = response.into_parts();
         let reasons = body.collect().await.map_err(ClientError::NotSent)?.to_bytes();
         // The member still owes the response to the request itself.
-        let address = self.link.address(visit);
-        self.link.settings.silent.remove(address);
+        let address = self.link.settings.label(visit.target);
+        self.link.settings.silent.remove(&address);
+        self.link.family.doubts.note_applied(&head.headers);
         // Any other status is left to the request, whose error says more about an endpoint that is not a node.
         if probe == Probe::Ready && head.status == StatusCode::SERVICE_UNAVAILABLE {
             let reasons = String::from_utf8_lossy(&reasons).lines().collect::<Vec<_>>().join("; ");
@@ -193,6 +246,6 @@ impl Call<'_> {
         }
         // A write that crossed the end of the connection would have an unknown outcome.
         let is_closing = head.headers.get(header::CONNECTION).is_some_and(|value| value == "close");
-        if is_closing { visit.channel(&self.link.settings).await } else { Ok(channel) }
+        if is_closing { self.link.channel(visit).await } else { Ok(channel) }
     }
 }

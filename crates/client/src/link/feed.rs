@@ -16,13 +16,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::call::Reply;
 use super::events::{EventParser, ServerEvent};
-use super::policy::{RequestKind, may_repeat};
+use super::policy::{RequestKind, Retry};
 use super::rules::{DEFAULT_PROGRESS_INTERVAL, PROGRESS_INTERVAL};
 use super::visit::Channel;
 use super::{Family, Link, OwnedTask, refusal};
 use crate::client::ClientError;
 use crate::client::connection::{encode, number, request};
-use crate::client::internal::{X_CLUSTER, X_PROGRESS};
+use crate::client::internal::{X_CLUSTER, X_CONTINUES, X_PROGRESS};
 use crate::client::wire::{WatchEvent, X_REVISION};
 use crate::types::Revision;
 
@@ -209,7 +209,24 @@ struct Follower {
     contact: ContactSender,
     reader: Reader,
     /// Whose revisions `through` counts.
-    cluster: Option<HeaderValue>,
+    cluster: Option<Lineage>,
+}
+
+struct Lineage {
+    id: HeaderValue,
+    /// The cluster that this one follows, or has taken over from. A member up to 0.1.3 does not say.
+    continues: Option<HeaderValue>,
+}
+
+impl Lineage {
+    /// Returns whether both count the same revisions, if both have said.
+    fn is_related_to(&self, other: &Self) -> Option<bool> {
+        let continues = |one: &Self, source: &Self| one.continues.as_ref().map(|id| *id == source.id);
+        match (continues(self, other), continues(other, self)) {
+            (Some(true), _) | (_, Some(true)) => Some(true),
+            (this, that) => this.and(that),
+        }
+    }
 }
 
 impl Follower {
@@ -219,7 +236,11 @@ impl Follower {
             let asked = Instant::now();
             match self.open().await {
                 Ok(reply) => self.follow(reply).await?,
-                Err(error) if !self.has_begun() || !may_repeat(RequestKind::Watch, &error) => {
+                Err(error)
+                    if !self.has_begun()
+                        || self.link.policy().retry_after(RequestKind::Watch, &error)
+                            != Retry::UntilTimeout =>
+                {
                     return Err(error);
                 }
                 Err(error) => {
@@ -257,18 +278,22 @@ impl Follower {
     }
 
     /// Fails if the address now leads to a cluster with another history, as after a new installation. A standby also has
-    /// another id, but it continues the revisions.
+    /// another id, but it says that it continues the revisions.
     fn check_cluster(&mut self, headers: &HeaderMap) -> Result<(), ClientError> {
         let (Some(cluster), Ok(revision)) = (headers.get(X_CLUSTER), number(headers, &X_REVISION)) else {
             return Ok(());
         };
-        let is_other = self.cluster.replace(cluster.clone()).map(|known| known != cluster);
+        let found = Lineage { id: cluster.clone(), continues: headers.get(X_CONTINUES).cloned() };
         let is_behind = Some(Revision(revision)) < self.through;
-        let starts_over = match self.reader {
+        let starts_over = match (&self.reader, &self.cluster) {
+            (_, Some(known)) if known.id == found.id => false,
+            (Reader::Cache, Some(_)) => true,
             // Its listing does not name the cluster, which may have changed since.
-            Reader::Cache => is_other.unwrap_or(is_behind),
-            _ => is_other == Some(true) && is_behind,
+            (Reader::Cache, None) => is_behind,
+            (_, Some(known)) => is_behind || known.is_related_to(&found) == Some(false),
+            (_, None) => false,
         };
+        self.cluster = Some(found);
         if starts_over {
             let detail = format!(
                 "another cluster has taken the place of the watched one, and is at revision {revision}"
@@ -293,6 +318,7 @@ impl Follower {
                 self.contact.lose(no_leader("no reachable member has a leader, or the cluster is fenced"));
             }
         }
+        let may_share = self.link.policy().multiplexes && matches!(channel, Channel::Own { .. });
         let (mut parser, mut input) = (EventParser::default(), Bytes::new());
         let cause = loop {
             if let Some(event) = parser.parse(&mut input) {
@@ -316,6 +342,10 @@ impl Follower {
             // An event that takes longer than the fallback must still arrive.
             let (now, end) = (Instant::now(), fallback_end.filter(|_| !parser.is_within_event()));
             if end.is_some_and(|end| end <= now) {
+                return Ok(());
+            }
+            // Otherwise each watch would keep the socket that it has opened during a fallback to HTTP/1.1.
+            if may_share && !parser.is_within_event() && self.has_begun() && self.link.is_multiplexed() {
                 return Ok(());
             }
             let end = end.filter(|end| *end < now + patience);

@@ -2,8 +2,10 @@
 //!
 //! What is known of a member belongs to the [`Link`] and never to a future, so that any call can be cancelled.
 
+mod addresses;
 mod call;
 mod dial;
+mod doubts;
 mod events;
 pub(crate) mod feed;
 #[cfg(feature = "fuzzing")]
@@ -22,15 +24,17 @@ use std::time::Duration;
 use hyper::StatusCode;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+pub use self::addresses::{Addresses, connect_to_responsive};
 pub(crate) use self::call::BuildRequest;
 pub use self::dial::{Dial, Dialing, Transport};
-use self::dial::{EndpointAddress, parse_endpoint};
-use self::policy::{Policy, Rules};
+use self::dial::{EndpointAddress, Target, parse_endpoint};
+use self::doubts::Doubts;
+use self::policy::Policy;
 use self::renewal::RecentLeases;
 use self::silence::SilentEndpoints;
-use self::visit::Visit;
+use self::visit::{Channel, Visit};
 use crate::client::{ClientError, Credentials, Problem};
 use crate::tls::Connector;
 use crate::types::IdempotencyKey;
@@ -39,6 +43,7 @@ use crate::types::IdempotencyKey;
 #[derive(Clone, Debug)]
 pub(crate) struct LinkSettings {
     endpoints: Vec<EndpointAddress>,
+    /// Without what follows from the endpoints and the credentials; see [`LinkSettings::policy`].
     pub(crate) policy: Policy,
     pub(crate) tls: Option<Connector>,
     pub(crate) credentials: Option<Credentials>,
@@ -53,6 +58,7 @@ struct Family {
     /// The number of watches "from now on" that their caller takes for begun.
     starting_watches: watch::Sender<usize>,
     leases: RecentLeases,
+    doubts: Doubts,
     /// The random part of idempotency keys, and their counter.
     name: OnceLock<u128>,
     writes: AtomicU64,
@@ -75,11 +81,10 @@ impl Link {
         const TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
         let endpoints: Vec<_> =
             endpoints.into_iter().map(|text| parse_endpoint(text.as_ref())).collect::<Result<_, _>>()?;
-        let Ok(count @ 1..) = u32::try_from(endpoints.len()) else {
+        if endpoints.is_empty() {
             return Err(ClientError::Endpoint(String::new()));
-        };
-        let timeout = timeout.min(TIMEOUT_MAX);
-        let policy = Policy { timeout, endpoints: count, multiplexes: false, rules: Rules::default() };
+        }
+        let policy = Policy::new(timeout.min(TIMEOUT_MAX));
         let settings = LinkSettings {
             endpoints,
             policy,
@@ -91,7 +96,7 @@ impl Link {
         Ok(Self {
             settings: Arc::new(settings),
             family: Arc::default(),
-            current: Arc::new(Visit::at(0).into()),
+            current: Arc::new(Visit::at(Target::default()).into()),
         })
     }
 
@@ -104,15 +109,16 @@ impl Link {
 
     /// Returns a link that makes connections of its own.
     pub(crate) fn fork(&self) -> Self {
-        let (current, endpoints) = (locked(&self.current).endpoint, &self.settings.endpoints);
+        let current = locked(&self.current).target;
         // A link that is only forked never moves on by itself, and each fork would wait for the same member.
-        let mut in_turn = (current..endpoints.len()).chain(0..current);
-        let responsive = in_turn.find(|at| !self.settings.silent.contains(&endpoints[*at].address));
+        let in_turn = std::iter::successors(Some(current), |target| Some(self.settings.after(*target)));
+        let is_responsive = |target: &Target| !self.settings.silent.contains(&self.settings.label(*target));
+        let responsive = in_turn.take(self.policy().endpoints as usize).find(is_responsive);
         Self { current: Arc::new(Visit::at(responsive.unwrap_or(current)).into()), ..self.clone() }
     }
 
     pub(crate) fn policy(&self) -> Policy {
-        self.settings.policy
+        self.settings.policy()
     }
 
     /// Returns the endpoint in use, as `host:port`.
@@ -136,7 +142,7 @@ impl Link {
     }
 
     fn address(&self, visit: &Visit) -> &str {
-        &self.settings.endpoints[visit.endpoint].address
+        &self.settings.endpoints[visit.target.endpoint].address
     }
 
     /// Returns where an attempt goes, and counts that member as silent until it responds.
@@ -144,7 +150,7 @@ impl Link {
         let (mut current, policy) = (locked(&self.current), self.policy());
         if current.is_over(now) {
             // Members close idle connections, which says nothing against them.
-            *current = Visit::at(current.endpoint);
+            *current = Visit::at(current.target);
         }
         let silent_for = current.note_asked(now);
         if policy.rules.avoids_member(silent_for, policy.share()) {
@@ -162,17 +168,32 @@ impl Link {
         }
     }
 
+    /// Returns whether calls share a connection. If a fallback to HTTP/1.1 is over, HTTP/2 is tried again in the background.
+    fn is_multiplexed(&self) -> bool {
+        let mut current = locked(&self.current);
+        if current.is_over(Instant::now()) {
+            *current = Visit::at(current.target);
+            let (visit, link) = (Arc::clone(&current), self.clone());
+            tokio::spawn(async move { drop(timeout(link.policy().timeout, link.channel(&visit)).await) });
+        }
+        current.is_shared()
+    }
+
+    fn channel<'a>(&'a self, visit: &'a Visit) -> impl Future<Output = Result<Channel, ClientError>> {
+        visit.channel(&self.settings, &self.family.doubts)
+    }
+
     fn visit_after(&self, visit: &Visit) -> Arc<Visit> {
-        Visit::at((visit.endpoint + 1) % self.settings.endpoints.len())
+        Visit::at(self.settings.after(visit.target))
     }
 
     fn note_response(&self, visit: &Visit) {
         visit.end_silence();
-        self.settings.silent.remove(self.address(visit));
+        self.settings.silent.remove(&self.settings.label(visit.target));
     }
 
     fn note_silence(&self, visit: &Visit, waited: Duration) {
-        self.settings.silent.insert(self.address(visit), waited);
+        self.settings.silent.insert(&self.settings.label(visit.target), waited);
     }
 }
 

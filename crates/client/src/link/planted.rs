@@ -25,6 +25,10 @@ pub enum ClientBug {
     WatchResumesFromNow,
     /// A call that is cancelled while it joins a queue leaves its key there.
     CancelledJoinStays,
+    /// Every attempt goes to the first address of a name.
+    NameIsOneAddress,
+    /// A retry is applied as a new write if the cluster has forgotten the first attempt.
+    RetryHasNoBound,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,6 +44,14 @@ impl Rules {
 
     pub(super) fn avoids_member(self, silent_for: Duration, share: Duration) -> bool {
         self.unless(ClientBug::CallForgetsSilence, false, self.sound.avoids_member(silent_for, share))
+    }
+
+    pub(super) fn addresses_in_turn(self, count: usize) -> usize {
+        self.unless(ClientBug::NameIsOneAddress, 1, self.sound.addresses_in_turn(count))
+    }
+
+    pub(super) fn bounds_writes(self) -> bool {
+        self.unless(ClientBug::RetryHasNoBound, false, self.sound.bounds_writes())
     }
 
     pub(super) fn watch_patience(self, interval: Duration) -> Duration {

@@ -21,6 +21,16 @@ impl Rules {
         silent_for >= share.min(LATENESS_MAX)
     }
 
+    /// Returns how many of a name's addresses take turns.
+    pub(super) fn addresses_in_turn(self, count: usize) -> usize {
+        count
+    }
+
+    /// Whether a write tells the cluster since when it may have been applied.
+    pub(super) fn bounds_writes(self) -> bool {
+        true
+    }
+
     /// Returns after how much silence a watch leaves a member that has promised an event in each `interval`.
     pub(super) fn watch_patience(self, interval: Duration) -> Duration {
         interval + LATENESS_MAX

@@ -14,7 +14,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
-use super::policy::{HTTP1_FALLBACK_TIME, PROOF_LIFETIME};
+use super::dial::Target;
+use super::doubts::Doubts;
+use super::policy::{HTTP1_FALLBACK_TIME, HTTP2_ATTEMPTS, PROOF_LIFETIME};
 use super::rules::PROGRESS_INTERVAL;
 use super::{LinkSettings, locked};
 use crate::client::connection::{identify, request};
@@ -27,8 +29,7 @@ const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 #[derive(Debug, Default)]
 pub(super) struct Visit {
-    /// Its place in the list.
-    pub(super) endpoint: usize,
+    pub(super) target: Target,
     /// The HTTP/2 connection, or when the path turned out not to allow one.
     shared: OnceCell<Result<SharedConnection, Instant>>,
     /// HTTP/1.1 connections, each with the time of its last response.
@@ -52,8 +53,8 @@ pub(super) enum Channel {
 }
 
 impl Visit {
-    pub(super) fn at(endpoint: usize) -> Arc<Self> {
-        Arc::new(Self { endpoint, ..Self::default() })
+    pub(super) fn at(target: Target) -> Arc<Self> {
+        Arc::new(Self { target, ..Self::default() })
     }
 
     /// Whether it is time for a new HTTP/2 connection.
@@ -63,6 +64,10 @@ impl Visit {
             Some(Err(declined_at)) => now >= *declined_at + HTTP1_FALLBACK_TIME,
             None => false,
         }
+    }
+
+    pub(super) fn is_shared(&self) -> bool {
+        matches!(self.shared.get(), Some(Ok(_)))
     }
 
     pub(super) fn has_idle_connection(&self) -> bool {
@@ -82,10 +87,14 @@ impl Visit {
         *locked(&self.silent_since) = None;
     }
 
-    pub(super) async fn channel(&self, settings: &LinkSettings) -> Result<Channel, ClientError> {
+    pub(super) async fn channel(
+        &self,
+        settings: &LinkSettings,
+        doubts: &Doubts,
+    ) -> Result<Channel, ClientError> {
         // The boxes keep the handshakes out of the future of each call.
         let negotiate = || async {
-            let negotiated = Box::pin(SharedConnection::negotiate(settings, self.endpoint)).await;
+            let negotiated = Box::pin(SharedConnection::negotiate(settings, self.target, doubts)).await;
             negotiated.map(|shared| shared.ok_or_else(Instant::now))
         };
         if settings.policy.multiplexes
@@ -97,7 +106,7 @@ impl Visit {
         let open = std::iter::from_fn(|| locked(&self.idle).pop()).find(|(client, _)| !client.is_closed());
         let (client, has_just_responded) = match open {
             Some((client, responded_at)) => (client, responded_at.elapsed() < PROOF_LIFETIME),
-            None => (Box::pin(settings.open_http1(self.endpoint)).await?, false),
+            None => (Box::pin(settings.open_http1(self.target)).await?, false),
         };
         Ok(Channel::Own { client, has_just_responded })
     }
@@ -114,13 +123,36 @@ pub(super) fn readiness_request() -> Result<ClientRequest, ClientError> {
     request(Method::GET, "/readyz".into(), Bytes::new())
 }
 
+/// What has become of a new connection for HTTP/2.
+enum Offer {
+    Accepted(SharedConnection),
+    Declined,
+    /// A proxy without HTTP/2 ends it, but so does a load balancer that has chosen a member which is gone.
+    Closed,
+}
+
 impl SharedConnection {
     /// Returns `None` if no member responds in HTTP/2. Only a request shows that, because a proxy may know nothing but
     /// HTTP/1.1, or take all HTTP/2 for gRPC.
-    async fn negotiate(settings: &LinkSettings, endpoint: usize) -> Result<Option<Self>, ClientError> {
-        let known = &settings.endpoints[endpoint];
-        let Ok(authority) = known.address.parse() else { return Ok(None) };
-        let Some(stream) = settings.open(endpoint, true).await? else { return Ok(None) };
+    async fn negotiate(
+        settings: &LinkSettings,
+        target: Target,
+        doubts: &Doubts,
+    ) -> Result<Option<Self>, ClientError> {
+        for _ in 0..HTTP2_ATTEMPTS {
+            match Self::offer(settings, target, doubts).await? {
+                Offer::Accepted(shared) => return Ok(Some(shared)),
+                Offer::Declined => break,
+                Offer::Closed => {}
+            }
+        }
+        Ok(None)
+    }
+
+    async fn offer(settings: &LinkSettings, target: Target, doubts: &Doubts) -> Result<Offer, ClientError> {
+        let known = &settings.endpoints[target.endpoint];
+        let Ok(authority) = known.address.parse() else { return Ok(Offer::Declined) };
+        let Some(stream) = settings.open(target, true).await? else { return Ok(Offer::Closed) };
         let handshake = http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -130,16 +162,24 @@ impl SharedConnection {
             // A ping may wait behind an upload, which may take as long as its call.
             .keep_alive_timeout(settings.policy.timeout.max(PROGRESS_INTERVAL))
             .handshake(TokioIo::new(stream));
-        let Ok((sender, connection)) = handshake.await else { return Ok(None) };
+        let Ok((sender, connection)) = handshake.await else { return Ok(Offer::Closed) };
         // Its error reaches the calls that wait.
         tokio::spawn(connection);
         let scheme = if known.is_tls { Scheme::HTTPS } else { Scheme::HTTP };
         let mut shared = Self { sender, scheme, authority };
         // A proxy may also wait for the rest of what it takes for an HTTP/1.1 request.
         let response =
-            timeout(settings.policy.share() / 2, shared.send(settings, readiness_request()?)).await;
-        let status = response.ok().and_then(Result::ok).map(|response| response.status());
-        Ok(matches!(status, Some(StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE)).then_some(shared))
+            timeout(settings.policy().share() / 2, shared.send(settings, readiness_request()?)).await;
+        Ok(match response {
+            Ok(Ok(response))
+                if matches!(response.status(), StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE) =>
+            {
+                doubts.note_applied(response.headers());
+                Offer::Accepted(shared)
+            }
+            Ok(Err(_)) => Offer::Closed,
+            Ok(Ok(_)) | Err(_) => Offer::Declined,
+        })
     }
 
     async fn send(

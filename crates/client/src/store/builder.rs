@@ -87,6 +87,7 @@ impl StoreBuilder {
         let link = Link::new(&self.endpoints, self.timeout)?.with(|settings| {
             (settings.tls, settings.credentials) = (tls, self.credentials);
             settings.policy.multiplexes = self.multiplexes;
+            settings.policy.waits_for_space = false;
         });
         Ok(Store { link })
     }

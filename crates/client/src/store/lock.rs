@@ -5,10 +5,7 @@ use kuberaft_types::internal::Backoff;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::{
-    Entry, Error, ErrorKind, Session, Store, Txn, create_revision, delete, in_background, missing,
-    put_with_lease,
-};
+use super::{Entry, Error, ErrorKind, Session, Store, Txn, create_revision, delete, missing, put_with_lease};
 use crate::link::OwnedTask;
 use crate::link::feed::{Feed, WatchedKeys};
 use crate::link::queue::{QueueView, changed};
@@ -168,7 +165,7 @@ impl Drop for QueuePlace {
                 sleep(Backoff::OUTAGE.first()).await;
             }
         };
-        in_background(async move {
+        self.session.in_background(async move {
             tokio::select! {
                 biased;
                 _ = standing.ended() => {}

@@ -117,7 +117,9 @@ impl Store {
         let (key, value, name) = (copied(key), copied(value), self.link.new_name());
         let request =
             |timeout| named(put_request(&key, value.clone(), Condition::Always, Some(timeout))?, &name);
-        Ok(parse_put(self.link.run(RequestKind::Named, &request).await).map_err(Error::of_write)?.revision)
+        Ok(parse_put(self.link.run(RequestKind::Idempotent, &request).await)
+            .map_err(Error::of_write)?
+            .revision)
     }
 
     /// Replaces the value of a key that is still as it was `read`, and keeps its lease. Returns false if it has changed.
@@ -139,11 +141,4 @@ impl Store {
 
 fn copied(bytes: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(bytes.as_ref())
-}
-
-/// Runs a clean-up from a destructor. Without a runtime, the lease's expiry does that work.
-fn in_background(task: impl Future<Output = ()> + Send + 'static) {
-    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        runtime.spawn(task);
-    }
 }

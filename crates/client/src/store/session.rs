@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::queue_keys::QueueKeys;
-use super::{Error, ErrorKind, Status, Store, in_background, put_with_lease};
+use super::{Error, ErrorKind, Status, Store, put_with_lease};
 use crate::client::ClientError;
 use crate::client::wire::{DeletedReport, LEASES_PREFIX};
 use crate::link::Link;
@@ -31,6 +32,8 @@ struct Owner {
     standing: Standing,
     status: Status,
     queue_keys: QueueKeys,
+    /// Where the lease is renewed. A destructor may run on any thread.
+    runtime: Handle,
 }
 
 #[derive(Debug)]
@@ -65,12 +68,21 @@ impl Store {
                 _ = kept.ended() => {}
                 () = sweeping => {}
                 error = keep_alive(&link, held, &kept, &contact) => {
-                    kept.end(Error::from(error).leading_to(ErrorKind::LeaseLost, "the lease has expired or was revoked"));
+                    let is_gone = has_code(&error, "lease_not_found");
+                    let effect = if is_gone { "the lease has expired or was revoked" } else { "the lease cannot be renewed any more" };
+                    kept.end(Error::from(error).leading_to(ErrorKind::LeaseLost, effect));
                 }
             }
         });
         let (store, lease) = (self.clone(), held.entry.lease);
-        Ok(Session(Arc::new(Owner { store, lease, standing, status, queue_keys })))
+        Ok(Session(Arc::new(Owner {
+            store,
+            lease,
+            standing,
+            status,
+            queue_keys,
+            runtime: Handle::current(),
+        })))
     }
 }
 
@@ -216,6 +228,10 @@ impl Session {
         &self.0.standing
     }
 
+    pub(super) fn in_background(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.in_background(task);
+    }
+
     pub(super) fn queue_keys(&self) -> &QueueKeys {
         &self.0.queue_keys
     }
@@ -242,11 +258,18 @@ async fn revoke(link: &Link, lease: LeaseId) -> Result<(), Error> {
     }
 }
 
+impl Owner {
+    /// Runs a clean-up from a destructor. If the runtime is gone, the lease's expiry does that work.
+    fn in_background(&self, task: impl Future<Output = ()> + Send + 'static) {
+        Handle::try_current().as_ref().unwrap_or(&self.runtime).spawn(task);
+    }
+}
+
 impl Drop for Owner {
     fn drop(&mut self) {
         if self.standing.end(closed()) {
             let (link, lease) = (self.store.link.clone(), self.lease);
-            in_background(async move { drop(revoke(&link, lease).await) });
+            self.in_background(async move { drop(revoke(&link, lease).await) });
         }
     }
 }

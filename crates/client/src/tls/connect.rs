@@ -8,23 +8,23 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::sign::SingleCertAndKey;
-use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig};
+use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 use tokio_rustls::{TlsConnector, TlsStream, client};
 
-use super::certificates::{self, provider};
 use super::port::owned;
-use super::{ConnectorSettings, PeerSecrets, TlsError, Wire};
+use super::reloaded::ReloadedConfig;
+use super::{ConnectorSettings, TlsError, Wire, certificates};
 
 /// What is spoken inside unless told otherwise.
 const ALPN: &[&[u8]] = &[b"http/1.1"];
 /// What gRPC needs.
 const ALPN_HTTP2: &[&[u8]] = &[b"h2"];
 
-/// Connects to client ports. Clones share what was read from files.
+/// Connects to client ports. It reads its files again for each connection, so certificates and CAs can be renewed while a program runs.
 #[derive(Clone)]
 pub struct Connector {
-    config: Arc<ClientConfig>,
+    config: Arc<ReloadedConfig>,
+    alpn: &'static [&'static [u8]],
     /// In place of the host that is connected to.
     server_name: Option<ServerName<'static>>,
 }
@@ -41,28 +41,9 @@ impl Connector {
     /// # Errors
     /// One of them cannot be used.
     pub fn new(settings: &ConnectorSettings) -> Result<Self, TlsError> {
-        let authorities = match &settings.ca {
-            Some(path) => certificates::authorities(path, &certificates::read(path)?)?,
-            None => certificates::authorities_of_machine()?,
-        };
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(authorities);
-        let shown = match (&settings.identity, &settings.administrator) {
-            (Some(files), _) => {
-                let (cert, key) = (certificates::read(&files.cert)?, certificates::read(&files.key)?);
-                Some(certificates::identity(files, &cert, &key)?.key)
-            }
-            (None, Some(secret)) => Some(PeerSecrets::read(secret)?.administrator()?.certificate()),
-            (None, None) => None,
-        };
-        let mut config = match shown {
-            Some(shown) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown))),
-            None => builder.with_no_client_auth(),
-        };
-        config.alpn_protocols = owned(ALPN);
+        let config = Arc::new(ReloadedConfig::new(settings)?);
         let server_name = settings.server_name.as_deref().map(certificates::server_name).transpose()?;
-        Ok(Self { config: Arc::new(config), server_name })
+        Ok(Self { config, alpn: ALPN, server_name })
     }
 
     /// The same, but what it connects to must be called `name`, unless another name was given from the start.
@@ -74,15 +55,13 @@ impl Connector {
             Some(name) => name.clone(),
             None => certificates::server_name(name)?,
         };
-        Ok(Self { config: Arc::clone(&self.config), server_name: Some(server_name) })
+        Ok(Self { server_name: Some(server_name), ..self.clone() })
     }
 
     /// The same for what speaks HTTP/2 inside, and nothing else.
     #[must_use]
     pub fn with_http2(&self) -> Self {
-        let mut config = ClientConfig::clone(&self.config);
-        config.alpn_protocols = owned(ALPN_HTTP2);
-        Self { config: Arc::new(config), server_name: self.server_name.clone() }
+        Self { alpn: ALPN_HTTP2, ..self.clone() }
     }
 
     /// Does the handshake with a node that is called `host`.
@@ -117,10 +96,12 @@ impl Connector {
             Some(name) => name.clone(),
             None => certificates::server_name(host).map_err(io::Error::other)?,
         };
-        let connector = TlsConnector::from(Arc::clone(&self.config));
+        let mut config = self.config.current();
+        config.alpn_protocols = owned(self.alpn);
+        let connector = TlsConnector::from(Arc::new(config));
         let tls = connector.connect(name, stream).await.map_err(explained)?;
         // HTTP/2 is what both sides agreed on by ALPN, or is not spoken (RFC 9113, section 3.2).
-        if tls.get_ref().1.alpn_protocol().is_none() && self.config.alpn_protocols == ALPN_HTTP2 {
+        if tls.get_ref().1.alpn_protocol().is_none() && self.alpn == ALPN_HTTP2 {
             let message = "the server does not support HTTP/2 over TLS";
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }

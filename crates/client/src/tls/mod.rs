@@ -14,6 +14,7 @@ mod last_activity;
 mod peer;
 mod policy;
 mod port;
+mod reloaded;
 mod secret;
 mod self_signed;
 mod settings;

@@ -88,7 +88,9 @@ pub fn released_answer(result: SubmitResult) -> Answer {
     result.or_else(|error| match error {
         SubmitError::Denied { refusal, revision } => Ok(refusal.into_result(revision)),
         SubmitError::Txn(error) => Err(error),
-        SubmitError::ReadsGone { .. } => Err(crate::kv::RevisionError::Compacted.into()),
+        SubmitError::ReadsGone { .. } | SubmitError::Forgotten => {
+            Err(crate::kv::RevisionError::Compacted.into())
+        }
     })
 }
 

@@ -129,7 +129,7 @@ fn command(input: &mut Input<'_>) -> Option<Command> {
     if input.below(8) == 0 {
         let data = Bytes::copy_from_slice(input.bytes());
         let command = Command::decode(&data).ok()?;
-        let data = crate::wall_time::without_time(&data);
+        let data = super::forgotten::without_prefixes(&data);
         let again = match Command::feature_level(&data).0 {
             0 => command.encode(),
             1 => command.encode_2(),

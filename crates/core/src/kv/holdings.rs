@@ -4,10 +4,14 @@
 
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 use super::access::{AccessError, Principal, User};
+use super::forgotten::BOUND_LEVEL;
 use super::limits::{
     HOLDINGS_LEVEL, INHERITED_BYTES_KEPT, INHERITED_BYTES_MIN, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX,
-    TENANT_OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_MIN, tenant_leases_max, user_share,
+    TENANT_OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_FLOOR, USER_OUTCOMES_BYTES_MIN, tenant_leases_max,
+    user_share,
 };
 use super::outcomes::{OutcomeScope, charge_max, charge_of};
 use super::record::{LeaseOwner, OwnerRecord};
@@ -95,11 +99,42 @@ impl View {
     }
 
     /// Whether a tenant's outcome of up to `bytes` fits, at the cost of none but its own.
-    fn has_room_for_outcome(&self, scope: OutcomeScope, bytes: u64) -> bool {
+    fn has_room_for_outcome(&self, level: FeatureLevel, scope: OutcomeScope, bytes: u64) -> bool {
         let Holding { held, limit } = self.outcomes_of(scope);
+        let fits = |growth: u64| growth == 0 || self.outcomes.charged() + growth <= TENANT_OUTCOMES_BYTES_MAX;
         let growth = bytes.min(limit.saturating_sub(held));
-        bytes <= limit && (growth == 0 || self.outcomes.charged() + growth <= TENANT_OUTCOMES_BYTES_MAX)
+        bytes <= limit && fits(growth) && (fits(bytes) || self.own_evictions(level, scope, bytes).makes_room)
     }
+
+    /// Returns which of its outcomes a user gives up for a new one of `bytes`.
+    fn own_evictions(&self, level: FeatureLevel, scope: OutcomeScope, bytes: u64) -> Evictions {
+        let Holding { held, limit } = self.outcomes_of(scope);
+        let floor = if level >= BOUND_LEVEL { USER_OUTCOMES_BYTES_FLOOR } else { 0 };
+        // A user whose limit has fallen gives way gradually, so that what others do never costs it many outcomes at once.
+        let mut excess = (held + bytes).saturating_sub(limit).min(2 * bytes);
+        let mut kept = held + bytes;
+        let mut indexes = SmallVec::new();
+        if excess > 0 {
+            for (index, charge) in self.outcomes.charges_of(scope) {
+                kept -= charge;
+                if kept < floor {
+                    return Evictions { indexes, makes_room: false };
+                }
+                indexes.push(index);
+                excess = excess.saturating_sub(charge);
+                if excess == 0 {
+                    break;
+                }
+            }
+        }
+        Evictions { indexes, makes_room: true }
+    }
+}
+
+struct Evictions {
+    indexes: SmallVec<[LogIndex; 2]>,
+    /// False if a large outcome stays for the sake of the floor, and the user goes a little beyond its share.
+    makes_room: bool,
 }
 
 impl Store {
@@ -117,6 +152,7 @@ impl Store {
     pub(super) fn admit_outcome(
         &mut self,
         payer: Payer<'_>,
+        level: FeatureLevel,
         (key, time): (&[u8], LogTime),
         action: &Action,
         changes: &mut Vec<StateRecord>,
@@ -128,7 +164,7 @@ impl Store {
             Payer::Everybody => return Ok(()),
             Payer::Administrator(_) | Payer::Tenant(_) => {}
         }
-        if self.outcomes.charged() <= INHERITED_BYTES_MIN && self.has_room_for_outcome(scope, bytes) {
+        if self.outcomes.charged() <= INHERITED_BYTES_MIN && self.has_room_for_outcome(level, scope, bytes) {
             return Ok(());
         }
         // Otherwise only a new outcome drops expired ones, and a refusal would last for ever.
@@ -138,7 +174,7 @@ impl Store {
         if self.outcomes.charged() > INHERITED_BYTES_MIN {
             self.forget_oldest_outcomes(INHERITED_BYTES_KEPT, changes);
         }
-        let fits = matches!(payer, Payer::Administrator(_)) || self.has_room_for_outcome(scope, bytes);
+        let fits = matches!(payer, Payer::Administrator(_)) || self.has_room_for_outcome(level, scope, bytes);
         if fits { Ok(()) } else { Err(AccessError::TooManyOutcomes) }
     }
 
@@ -146,6 +182,7 @@ impl Store {
     pub(super) fn charge_outcome(
         &mut self,
         payer: Payer<'_>,
+        level: FeatureLevel,
         outcome: &Remembered,
         changes: &mut Vec<StateRecord>,
     ) {
@@ -155,11 +192,8 @@ impl Store {
         self.now.outcomes.expire(outcome.time);
         let (scope, bytes) = (OutcomeScope::of_key(&outcome.key), charge_of(&outcome.result));
         if !matches!(payer, Payer::Everybody) {
-            let Holding { held, limit } = self.outcomes_of(scope);
-            // A user whose limit has fallen gives way gradually, so that what others do never costs it many outcomes at once.
-            let mut excess = (held + bytes).saturating_sub(limit).min(2 * bytes);
-            while let Some(oldest) = self.outcomes.first_of(scope).filter(|_| excess > 0) {
-                excess = excess.saturating_sub(self.forget_outcome(oldest, changes));
+            for index in self.own_evictions(level, scope, bytes).indexes {
+                self.forget_outcome(index, changes);
             }
         }
         // This does nothing for a tenant, who was admitted only with room.
@@ -174,10 +208,9 @@ impl Store {
         }
     }
 
-    /// Returns what it was charged.
-    fn forget_outcome(&mut self, index: LogIndex, changes: &mut Vec<StateRecord>) -> u64 {
+    fn forget_outcome(&mut self, index: LogIndex, changes: &mut Vec<StateRecord>) {
         changes.push(StateRecord::Eviction(index));
-        self.now.outcomes.remove(index)
+        self.now.outcomes.remove(index);
     }
 }
 

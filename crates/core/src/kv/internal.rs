@@ -13,6 +13,7 @@ pub use super::codec::{
     decode_entry, decode_outline,
 };
 pub use super::follow::abridged::{ABRIDGED_LEVEL, AbridgedRevision};
+pub use super::forgotten::{BOUND_LEVEL, bound_of, may_be_forgotten, with_bound};
 pub use super::holdings::{Holding, lease_bytes, leases_of_user, outcomes_of_user, user_of_lease};
 pub use super::limits::{
     HOLDINGS_LEVEL, OUTCOME_BYTES_MAX, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_MIN,

@@ -24,6 +24,10 @@ pub(super) const INHERITED_BYTES_MIN: u64 = OUTCOMES_BYTES_MAX / 100 * 99;
 pub(super) const INHERITED_BYTES_KEPT: u64 = OUTCOMES_BYTES_MAX / 4 * 3;
 /// A user's latest outcomes of this size are kept whatever others hold. A write is refused before its retry becomes unsafe.
 pub const USER_OUTCOMES_BYTES_MIN: u64 = 100 * OUTCOME_BYTES_MIN;
+/// From feature level 11 on, a user's outcomes are not evicted below this size. So a user who holds less has lost none.
+pub(super) const USER_OUTCOMES_BYTES_FLOOR: u64 = USER_OUTCOMES_BYTES_MIN / 2;
+/// The same for all outcomes, which no eviction takes that low: even a sole user's share is nearly two thirds of the room.
+pub(super) const OUTCOMES_BYTES_FLOOR: u64 = OUTCOMES_BYTES_MAX / 2;
 
 /// Returns how many leases all tenants may hold together: one for each 1,280 bytes of the store's quota, since a lease takes about
 /// 380 in memory. A small store has up to 65,536, as long as they take at most a quarter of it.

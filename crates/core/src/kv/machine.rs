@@ -60,6 +60,7 @@ impl Store {
             SubmitError::Txn(error) => error,
             SubmitError::ReadsGone { .. } => RevisionError::Compacted.into(),
             SubmitError::Denied { refusal, .. } => unreachable!("{refusal}, although nobody is charged"),
+            SubmitError::Forgotten => unreachable!("a command has no bound"),
         })
     }
 
@@ -73,7 +74,7 @@ impl Store {
         command: Command,
         changes: &mut Vec<StateRecord>,
     ) -> SubmitResult {
-        let answer = self.apply_once(payer, Bounds::of_entry(level), at, time, command, changes);
+        let answer = self.apply_once(payer, level, at, time, command, changes);
         self.keep_quota(at, changes);
         answer
     }
@@ -81,12 +82,13 @@ impl Store {
     fn apply_once(
         &mut self,
         payer: Payer<'_>,
-        bounds: Bounds<'_>,
+        level: FeatureLevel,
         at: LogIndex,
         time: LogTime,
         command: Command,
         changes: &mut Vec<StateRecord>,
     ) -> SubmitResult {
+        let bounds = Bounds::of_entry(level);
         let Command { action, idempotency_key } = command;
         let Some(idempotency_key) = idempotency_key else {
             return self.act_for(payer, bounds, at, &action, changes);
@@ -107,13 +109,13 @@ impl Store {
                 _ => Ok(earlier.result.clone()),
             };
         }
-        self.admit_outcome(payer, (key, time), &action, changes)
+        self.admit_outcome(payer, level, (key, time), &action, changes)
             .map_err(|refusal| SubmitError::Denied { refusal, revision: self.revision() })?;
         let result = self.act_for(payer, bounds, at, &action, changes)?;
         // The key is copied, so that it does not keep the log's memory.
         let (key, remembered) = (Bytes::copy_from_slice(key), result.without_rows());
         let outcome = Arc::new(Remembered { index: at, time, key, request_hash, result: remembered });
-        self.charge_outcome(payer, &outcome, changes);
+        self.charge_outcome(payer, level, &outcome, changes);
         self.now.outcomes.add(Arc::clone(&outcome));
         changes.push(StateRecord::Outcome(outcome));
         Ok(result)

@@ -8,6 +8,7 @@ mod digest;
 mod expiry;
 #[doc(hidden)]
 pub mod follow;
+mod forgotten;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;

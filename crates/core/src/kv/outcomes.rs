@@ -162,13 +162,13 @@ impl Outcomes {
         }
     }
 
-    /// Drops the outcome of an entry, if it is there. Returns what it was charged.
-    pub(super) fn remove(&mut self, index: LogIndex) -> u64 {
-        let Some((_, outcome)) = self.by_index.remove(&index) else { return 0 };
+    /// Drops the outcome of an entry, if it is there.
+    pub(super) fn remove(&mut self, index: LogIndex) {
+        let Some((_, outcome)) = self.by_index.remove(&index) else { return };
         self.by_key.remove(&outcome.key);
         self.digest = self.digest.wrapping_sub(digest_outcome(&outcome));
         self.bytes -= outcome_bytes(&outcome) as u64;
-        self.by_scope.remove(&(OutcomeScope::of_key(&outcome.key), index)).map_or(0, |charge| charge.bytes)
+        self.by_scope.remove(&(OutcomeScope::of_key(&outcome.key), index));
     }
 
     pub(super) fn first(&self) -> Option<LogIndex> {
@@ -182,6 +182,14 @@ impl Outcomes {
     pub(super) fn first_of(&self, scope: OutcomeScope) -> Option<LogIndex> {
         let (found, index) = self.by_scope.iter_from(&(scope, LogIndex(0))).next()?.key;
         (found == scope).then_some(index)
+    }
+
+    /// Returns the indexes and charges of a user's outcomes, the oldest first.
+    pub(super) fn charges_of(&self, scope: OutcomeScope) -> impl Iterator<Item = (LogIndex, u64)> {
+        let charges = self.by_scope.iter_from(&(scope, LogIndex(0)));
+        charges.map_while(move |&OutcomeCharge { key: (found, index), bytes }| {
+            (found == scope).then_some((index, bytes))
+        })
     }
 
     /// What all are charged.

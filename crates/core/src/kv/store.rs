@@ -85,7 +85,7 @@ impl Store {
             StateRecord::MemoryQuota(quota) => self.now.memory_quota = Some(quota),
             StateRecord::Lease(lease) => self.now.leases.change(lease),
             StateRecord::Owner(record) => self.now.leases.set_owner(&record),
-            StateRecord::Eviction(index) => _ = self.now.outcomes.remove(index),
+            StateRecord::Eviction(index) => self.now.outcomes.remove(index),
             StateRecord::Time(mark) => self.now.times.push(mark),
             StateRecord::Access(record) => self.restore_access(record),
             StateRecord::AccessDelta(delta) => self.restore_delta(&delta),

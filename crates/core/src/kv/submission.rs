@@ -61,6 +61,11 @@ pub enum SubmitError {
         /// Whether its compares held.
         succeeded: bool,
     },
+    /// An earlier attempt may have been applied, and its outcome evicted.
+    #[error(
+        "the cluster may have forgotten an earlier attempt of this write, so it has not applied this one"
+    )]
+    Forgotten,
 }
 
 impl From<Command> for Submission {
@@ -189,7 +194,7 @@ impl Store {
 
     /// The key under which a user's request is remembered. While authentication is enabled, each user has keys of its own.
     /// A request that is repeated after authentication was switched still finds its first outcome.
-    fn scope(&self, user: &str, key: IdempotencyKey, time: LogTime) -> IdempotencyKey {
+    pub(super) fn scope(&self, user: &str, key: IdempotencyKey, time: LogTime) -> IdempotencyKey {
         let scoped = IdempotencyKey::new(OutcomeScope::of_user(user).key(key.as_bytes())).expect("33 bytes");
         let is_known = |key: &IdempotencyKey| self.now.outcomes.get(key.as_bytes(), time).is_some();
         let is_open = !self.access().is_enabled() || is_known(&key) && !key.as_bytes().starts_with(&[SCOPED]);

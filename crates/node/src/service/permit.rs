@@ -13,6 +13,7 @@ use crate::kv::View;
 use crate::kv::access::{AccessError, Principal};
 use crate::ledger::{ConnectionAccount, Holder};
 use crate::traffic::RequestTrace;
+use crate::types::LogIndex;
 
 /// Who may use a route or a gRPC method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +98,8 @@ pub(crate) struct Permit {
     pub(super) may_set_up: bool,
     /// Its write is proposed again if a change of leaders has dropped it. etcd's clients never repeat a write themselves.
     pub(crate) waits_for_leader: bool,
+    /// No attempt of its write was applied at or before this index.
+    pub(crate) bound: Option<LogIndex>,
     pub(crate) trace: RequestTrace,
 }
 

@@ -10,7 +10,6 @@ use hyper::http::uri::PathAndQuery;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_runtime::internal::{Dial, open_channel};
 use prost::Message;
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::client::Grpc;
@@ -73,17 +72,18 @@ async fn channel_over(stream: Wire, endpoint: &Endpoint) -> Result<Channel, Open
 }
 
 impl SourceConnection {
-    pub(super) async fn open(client: &SourceClient, endpoint: &Endpoint) -> Result<Self, String> {
+    pub(super) async fn open(client: &SourceClient, place: usize) -> Result<Self, String> {
         // The advice of TLS errors names the flags of client commands.
-        Self::try_open(client, endpoint)
+        Self::try_open(client, place)
             .await
             .map_err(|error| error.to_string().replace("--tls-", "--follow-tls-"))
     }
 
-    async fn try_open(client: &SourceClient, endpoint: &Endpoint) -> Result<Self, OpenError> {
+    async fn try_open(client: &SourceClient, place: usize) -> Result<Self, OpenError> {
         let settings = &client.settings;
+        let endpoint = &settings.endpoints[place];
         let dialling = async {
-            let tcp = TcpStream::connect(endpoint.address.to_string()).await?;
+            let tcp = client.addresses[place].connect_to_next(&endpoint.address.to_string()).await?;
             tcp.set_nodelay(true)?;
             if !endpoint.is_tls {
                 return channel_over(Wire::Plain(tcp), endpoint).await;

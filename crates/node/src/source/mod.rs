@@ -26,6 +26,7 @@ pub use self::connection::SourceConnection;
 pub use self::snapshot::DownloadedSnapshot;
 use self::snapshot::SnapshotPlace;
 use crate::client::Endpoint;
+use crate::client::internal::Addresses;
 use crate::tls::ConnectorSettings;
 use crate::types::{ClusterId, Password};
 
@@ -66,6 +67,8 @@ pub struct SourceClient {
     read_password: ReadPassword,
     snapshots: Arc<SnapshotPlace>,
     trouble: Arc<SourceTrouble>,
+    /// One for each endpoint.
+    addresses: Vec<Addresses>,
     dialled: Mutex<Dialled>,
 }
 
@@ -91,6 +94,7 @@ impl SourceClient {
     #[must_use]
     pub fn new(settings: SourceSettings, read_password: ReadPassword, directory: &Path) -> Self {
         Self {
+            addresses: settings.endpoints.iter().map(|_| Addresses::default()).collect(),
             settings,
             read_password,
             snapshots: Arc::new(SnapshotPlace::new(directory)),
@@ -126,9 +130,10 @@ impl SourceClient {
         let refusals = self.trouble.refusals.load(Ordering::Relaxed);
         let mut result = Err(FollowError::Unreachable("there is no endpoint".into()));
         for _ in endpoints {
-            let endpoint = &endpoints[dialled.next_endpoint];
+            let place = dialled.next_endpoint;
+            let endpoint = &endpoints[place];
             dialled.next_endpoint = (dialled.next_endpoint + 1) % endpoints.len();
-            match (Box::pin(SourceConnection::open(self, endpoint)).await, expected) {
+            match (Box::pin(SourceConnection::open(self, place)).await, expected) {
                 (Ok(found), Some(id)) if !is_expected(&found) => {
                     result = Err(FollowError::WrongSource(found.cluster_id(), id));
                 }

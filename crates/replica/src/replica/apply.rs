@@ -15,8 +15,8 @@ use super::{BatchChanges, SharedStore, StoreGuard};
 use crate::kv::access::{AccessChange, AccessError};
 use crate::kv::internal::{
     ApplyHold, ClockReading, EntryError, EntryFrames, GIVE_UP_DISK_AFTER, StateMachine, StateRecord,
-    SubmitError, SubmitResult, ValueCache, ValueError, ValueFault, decode_entry, holds_previous, mark_time,
-    release_previous, stored_bytes, time_of,
+    SubmitError, SubmitResult, ValueCache, ValueError, ValueFault, bound_of, decode_entry, holds_previous,
+    mark_time, may_be_forgotten, release_previous, stored_bytes, time_of,
 };
 use crate::kv::{self, Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
@@ -409,6 +409,7 @@ impl Apply {
             Payload::Noop | Payload::Configuration(_) => None,
         };
         let is_migrated = matches!(&entry.payload, Payload::Command(data) if Command::is_migrated(data));
+        let bound = if let Payload::Command(data) = &entry.payload { bound_of(data) } else { None };
         let sets_mark = entry.time.0 / MARK_MICROS != self.time.0 / MARK_MICROS;
         (self.applied, self.time) = (position, entry.time);
         match &entry.payload {
@@ -428,6 +429,12 @@ impl Apply {
                 |_: &_| proposal.is_some() && !BriefWork::default().add_work(store, &submission.work);
             let timed = out.stopwatch.filter(is_costly).map(|read| (read, read()));
             let answer = match submission.work {
+                _ if bound.is_some_and(|bound| {
+                    may_be_forgotten(store, entry.index, entry.time, &submission, bound)
+                }) =>
+                {
+                    Err(SubmitError::Forgotten)
+                }
                 Work::Command(command) if store.ignores(&command, entry.term) => {
                     Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
                 }

@@ -73,7 +73,9 @@ impl Reply {
         let answer = match result {
             Ok(result) => Ok(result),
             Err(SubmitError::Txn(error)) => Err(error),
-            Err(SubmitError::ReadsGone { .. }) => Err(crate::kv::RevisionError::Compacted.into()),
+            Err(SubmitError::ReadsGone { .. } | SubmitError::Forgotten) => {
+                Err(crate::kv::RevisionError::Compacted.into())
+            }
             Err(SubmitError::Denied { refusal, revision }) => {
                 return Self::Denied { place, refusal, revision };
             }

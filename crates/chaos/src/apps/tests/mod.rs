@@ -1,5 +1,7 @@
 //! The proof on virtual time: the applications, through the production client, `api` and `service`, under faults from a seed.
 
+mod connections;
+mod forgotten;
 mod planted;
 mod scripted;
 mod world;

@@ -18,6 +18,7 @@ fn each_wrong_rule_is_found() {
         (Bug::Client(ClientBug::LeaseCountsLate), 15, "expired while its session"),
         (Bug::Client(ClientBug::WatchResumesFromNow), 0, "was followed by"),
         (Bug::Client(ClientBug::CancelledJoinStays), 0, "left its key in the queue"),
+        (Bug::Client(ClientBug::NameIsOneAddress), 0, "cost a session"),
         (Bug::RetryAppliesAgain, 0, "were applied"),
     ] {
         let is_found = |seed| run(seed, Some(bug)).is_err_and(|text| text.contains(symptom));

@@ -131,11 +131,18 @@ impl World {
         locked(&self.cluster).compact(self.started.elapsed());
     }
 
+    pub(super) fn flood_outcomes(&self) {
+        locked(&self.cluster).flood_outcomes(self.started.elapsed());
+    }
+
     /// The client's first connection leads to the member `number % 3`.
     pub(super) fn client(self: &Arc<Self>, number: usize, is_balanced: bool, is_http1: bool) -> AppClient {
         let state = Mutex::new((Random::new(self.seed, 100 + number as u64), number));
-        let dial = Arc::new(WorldDial { world: Arc::clone(self), client: number, is_balanced, state });
-        let client = AppClient::new(dial, if is_balanced { 1 } else { 3 }, is_http1, None);
+        // Of the others, every second one knows a name with three addresses, in place of a list.
+        let addresses = if !is_balanced && number % 2 == 1 { 3 } else { 1 };
+        let dial =
+            Arc::new(WorldDial { world: Arc::clone(self), client: number, is_balanced, addresses, state });
+        let client = AppClient::new(dial, if is_balanced { 1 } else { 3 / addresses }, is_http1, None);
         let bug = if let Some(Bug::Client(bug)) = self.bug { Some(bug) } else { None };
         AppClient { store: with_bug(&client.store, bug), ..client }
     }
@@ -145,11 +152,16 @@ struct WorldDial {
     world: Arc<World>,
     client: usize,
     is_balanced: bool,
+    addresses: usize,
     /// With the member that the first endpoint leads to.
     state: Mutex<(Random, usize)>,
 }
 
 impl Dial for WorldDial {
+    fn addresses(&self) -> usize {
+        self.addresses
+    }
+
     fn dial(&self, endpoint: usize) -> Dialing<'_> {
         Box::pin(async move {
             sleep(Duration::from_millis(1)).await;

@@ -15,11 +15,12 @@ use crate::types::{LeaseId, LogIndex, LogTime};
 pub fn submissions(data: &[u8]) {
     let data = Bytes::copy_from_slice(data);
     let Ok(submission) = Submission::decode(&data) else { return };
+    let command = crate::kv::forgotten::without_prefixes(&data);
     // The target `compressed` has those, which have no single encoding.
     if submission.principal.is_some()
-        && Command::feature_level(&data) != crate::kv::internal::COMPRESSION_LEVEL
+        && Command::feature_level(&command) != crate::kv::internal::COMPRESSION_LEVEL
     {
-        assert_eq!(submission.encode(), crate::wall_time::without_time(&data));
+        assert_eq!(submission.encode(), command);
     }
     let is_routine = |change: &AccessChange| match change {
         AccessChange::Follow(change) => matches!(**change, FollowChange::Mirror(_)),

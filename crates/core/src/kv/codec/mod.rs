@@ -29,6 +29,8 @@
 //!
 //! Version 5 has compressed values, and is in `compressed.rs`. It needs level 9.
 //!
+//! Version 6 is a bound, followed by a command of another version (`forgotten.rs`). It needs level 11.
+//!
 //! # Records
 //! | part | bytes |
 //! | --- | --- |
@@ -67,6 +69,7 @@ pub use self::compressed::{
 use self::txn::{decode_txn, encode_txn};
 use super::access::ACCESS_LEVEL;
 use super::check::DEPTH_MAX;
+use super::forgotten::{BOUND_LEVEL, bound_of, without_prefixes};
 use super::migrated::{MIGRATED, MigratedState};
 use super::record::{LeaseOwner, OwnerRecord};
 use super::times::TimeMark;
@@ -77,7 +80,7 @@ use super::{
 };
 use crate::kv::internal::{ExpandedBytes, StoredBytes};
 use crate::types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
-use crate::wall_time::{ClockReading, TIME_LEVEL, WallTime, time_of, without_time};
+use crate::wall_time::{ClockReading, TIME_LEVEL, WallTime, time_of};
 
 const VERSION: u8 = 1;
 const VERSION_2: u8 = 2;
@@ -184,6 +187,7 @@ impl Command {
     #[must_use]
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
+            _ if bound_of(data).is_some() => BOUND_LEVEL,
             _ if compressed::is_compressed(data) => COMPRESSION_LEVEL,
             _ if access::revokes_empty_leases(data) => super::access::state::DELTA_LEVEL,
             _ if access::sets_memory_quota(data) => super::quota::MEMORY_QUOTA_LEVEL,
@@ -208,7 +212,7 @@ impl Command {
                 _ => Err(CommandError(UnknownVersion.text())),
             };
         }
-        decode_command(without_time(data)).map_err(|error| CommandError(error.text()))
+        decode_command(without_prefixes(data)).map_err(|error| CommandError(error.text()))
     }
 }
 

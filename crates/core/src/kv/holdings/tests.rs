@@ -186,3 +186,91 @@ fn outcomes_of_level_5_load_as_they_are_and_lock_nobody_out() {
     shared.restart();
     assert_eq!(shared.once("0", 24, txn(50_000)), Ok(made[24]));
 }
+
+impl Shared {
+    /// Returns whether a write with this key would be refused, if its first attempt was made after the entry `bound`.
+    fn refuses(&self, user: &str, key: usize, bound: u64) -> bool {
+        let command =
+            Command { action: txn(1).into(), idempotency_key: IdempotencyKey::new(key.to_string()).ok() };
+        let principal = Some(Principal::User { name: user.into(), login: None });
+        let submission = Submission { principal, ..command.into() };
+        let (at, time) = (LogIndex(self.index + 1), LogTime(self.time));
+        crate::kv::internal::may_be_forgotten(&self.store, at, time, &submission, LogIndex(bound))
+    }
+
+    /// Leaves further users the least share.
+    fn crowd(&mut self) {
+        for user in 100..140 {
+            for key in 0..200 {
+                let limit = outcomes_of_user(&self.store, &user.to_string()).limit;
+                let ops = usize::try_from(limit / 64 / 80).unwrap().max(1);
+                if key < 80 || limit > 1 << 20 {
+                    let _ = self.once(&user.to_string(), key, txn(ops));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_retry_is_answered_or_refused_and_never_applied_again() {
+    let mut shared = Shared::new(BOUND_LEVEL, true);
+    shared.crowd();
+    let limit = outcomes_of_user(&shared.store, "0").limit;
+    // One outcome can push out all others, and be pushed out by a small one.
+    let whole_share = usize::try_from((limit - 384) / 64).unwrap();
+    let mut written = Vec::new();
+    for key in 0..600 {
+        // Time passes, so that the crowd's outcomes expire after the user has lost some to them.
+        shared.time += if key == 1 { REMEMBERED_MICROS / 2 } else { REMEMBERED_MICROS / 1_000 };
+        let bound = shared.index;
+        if let Ok(revision) = shared.once("0", key, txn(if key % 170 == 169 { whole_share } else { 1 })) {
+            written.push((key, bound, revision));
+        }
+        for &(key, bound, revision) in written.iter().filter(|(key, ..)| key % 170 != 169 && key % 7 == 1) {
+            if !shared.refuses("0", key, bound) {
+                assert_eq!(shared.once("0", key, txn(1)), Ok(revision), "{key}");
+            }
+        }
+        assert!(
+            !shared.refuses("0", usize::MAX, shared.index),
+            "a new write with a current bound is applied"
+        );
+        assert!(!shared.refuses("1", 0, 0), "one user's evictions are not another's");
+    }
+    let (key, bound, _) = written[1];
+    assert!(shared.refuses("0", key, bound) && shared.refuses("0", key, u64::MAX));
+}
+
+#[test]
+fn without_authentication_a_bound_refuses_nothing_until_the_room_is_half_used() {
+    let mut shared = Shared::new(BOUND_LEVEL, false);
+    let bound = shared.index;
+    shared.once("0", 0, txn(1)).unwrap();
+    let refused_from = (1..70).find(|key| {
+        shared.once("0", *key, txn(15_000)).unwrap();
+        shared.refuses("0", usize::MAX, bound)
+    });
+    assert_eq!(refused_from, Some(34));
+    assert!(!shared.refuses("0", 0, bound), "its outcome is still there");
+    for key in 35..70 {
+        shared.once("0", key, txn(15_000)).unwrap();
+    }
+    assert!(shared.refuses("0", 0, bound));
+}
+
+#[test]
+fn an_entry_with_a_bound_decodes_as_its_command_does() {
+    use crate::kv::internal::{WallTime, bound_of, command_bytes, compress_entry, with_bound, with_time};
+    let submission =
+        Submission::from(Command::from(Txn::put("k".into(), vec![0; 9_000].into(), Condition::Always)));
+    let plain = submission.encode();
+    for command in [compress_entry(&plain, 1).unwrap(), plain.clone()] {
+        let bounded = with_bound(LogIndex(7), &command);
+        for data in [with_time(WallTime(1), &bounded), bounded] {
+            assert_eq!((bound_of(&data), Command::feature_level(&data)), (Some(LogIndex(7)), BOUND_LEVEL));
+            assert_eq!(Submission::decode(&data).unwrap(), submission);
+            assert_eq!(command_bytes(&data) - (data.len() - command.len()), plain.len());
+        }
+    }
+}

@@ -90,6 +90,7 @@ fn in_etcds_words(error: &RequestError) -> Status {
         | RequestFailure::Unreadable
         | RequestFailure::Source
         | RequestFailure::ReadsGone
+        | RequestFailure::Forgotten
         | RequestFailure::Forwarded => {
             return Status::unavailable(error.detail.clone());
         }

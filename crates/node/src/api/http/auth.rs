@@ -1,6 +1,8 @@
 //! The routes below `/v1/auth`: logins, users, roles and tenant quotas.
 
+use axum::body::Body;
 use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, Response, header};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -12,10 +14,12 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
+use crate::client::internal::X_TOKEN;
 use crate::client::wire::{
     AccessChangeReport, AccessRequest, AuthReport, CheckReport, CheckRequest, LoginReport, LoginRequest,
     QuotaEntry, QuotaLimits, RoleEntry, UserEntry,
 };
+use crate::credentials::Login;
 use crate::kv::access::{AccessChange, Principal, Right, Rights, TenantUsage};
 use crate::kv::internal::{role_named, user_named};
 use crate::service::Service;
@@ -175,4 +179,20 @@ pub(super) async fn declare(call: &Call, request: Request) -> HttpResult {
     let mut report = AccessChangeReport::default();
     report.changes = call.service.users().declare(&call.permit, &desired, is_dry_run).await?;
     Ok(json(&report))
+}
+
+/// Returns the login of a request's token, if its client has asked for a successor and one is due.
+pub(super) fn ageing_token(call: &Call, headers: &HeaderMap) -> Option<Login> {
+    headers.get(X_TOKEN)?;
+    let token = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?.1;
+    call.service.access().ageing_login(&call.permit, token)
+}
+
+/// The response stands if no token can be issued, and the next request asks again.
+pub(super) async fn add_successor(call: &Call, login: Login, response: &mut Response<Body>) {
+    let issued = call.service.access().issue_successor(&login, call.time(None).deadline()).await;
+    if let Some(mut token) = issued.and_then(|token| HeaderValue::try_from(token).ok()) {
+        token.set_sensitive(true);
+        response.headers_mut().insert(X_TOKEN, token);
+    }
 }

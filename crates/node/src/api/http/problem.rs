@@ -125,6 +125,7 @@ impl From<RequestError> for Problem {
                 (StatusCode::SERVICE_UNAVAILABLE, "no_source")
             }
             RequestFailure::Unreadable => (StatusCode::SERVICE_UNAVAILABLE, "unreadable"),
+            RequestFailure::Forgotten => (StatusCode::CONFLICT, crate::client::internal::OUTCOME_FORGOTTEN),
             // A 4xx promises that nothing was applied, and clients repeat a request after 503 and 504.
             RequestFailure::ReadsGone => {
                 return problem(StatusCode::INTERNAL_SERVER_ERROR, "reads_gone", detail);
@@ -139,6 +140,7 @@ impl From<RequestError> for Problem {
             | RequestFailure::Unreadable
             | RequestFailure::Source
             | RequestFailure::ReadsGone
+            | RequestFailure::Forgotten
             | RequestFailure::Failed(_) => None,
         };
         let outcome = status.is_server_error().then_some(outcome);

@@ -11,6 +11,7 @@ use kuberaft_types::internal::shown_name;
 
 use super::Problem;
 use super::problem::ProblemKinds;
+use crate::client::internal::X_APPLIED;
 use crate::client::wire::{Consistency, IDEMPOTENCY_KEY};
 use crate::input;
 use crate::kv::internal::WallTime;
@@ -242,6 +243,15 @@ pub(super) fn parse_condition(headers: &HeaderMap) -> Result<Condition, Problem>
             Err(Problem::bad_request("`If-Match` and `If-None-Match` are mutually exclusive"))
         }
     }
+}
+
+/// Returns the log index at or before which no attempt of a write was applied.
+pub(super) fn parse_bound(headers: &HeaderMap) -> Result<Option<LogIndex>, Problem> {
+    let Some(value) = headers.get(X_APPLIED) else { return Ok(None) };
+    let index = value.to_str().ok().and_then(|text| text.parse().ok()).map(LogIndex);
+    index
+        .map(Some)
+        .ok_or_else(|| Problem::bad_request("`X-Kuberaft-Applied` must be a log index, as a response has it"))
 }
 
 /// The key that [`IDEMPOTENCY_KEY`] gives: 1 to 64 visible ASCII characters, quoted as a string of RFC 8941 (3.3.3) or

@@ -11,8 +11,9 @@ use axum::http::{HeaderValue, Method, Response, header};
 use axum::response::IntoResponse;
 use tokio::time::Instant;
 
+use super::auth::{add_successor, ageing_token};
 use super::problem::ProblemKinds;
-use super::query::Parameters;
+use super::query::{Parameters, parse_bound};
 use super::request_metrics::RouteMetrics;
 use super::routes::{FOR_CLIENTS, NO_METHOD, NO_PATH, OPTIONS, REPORTS, Route, RouteHandler};
 use super::{HttpResult, Problem, Scenarios};
@@ -22,6 +23,7 @@ use crate::api::request::call::{CallTerms, admit};
 use crate::api::request::leader::{check_leader, while_led};
 use crate::api::request::operation::{Operation, RequestKind};
 use crate::api::request::record::{RequestEnd, RequestRecord, trace_of};
+use crate::client::internal::X_APPLIED;
 use crate::client::wire::KV_PREFIX;
 use crate::service::{RouteNeed, Service};
 
@@ -102,6 +104,8 @@ impl HttpRoutes {
         let operation = &found.operation;
         let request = request.map(discarded_if_unread);
         let method = request.method().clone();
+        // A client's first request is often a probe, so its first write has a bound too.
+        let names_index = request.headers().contains_key(X_APPLIED) || route.path == "/readyz";
         let started = Instant::now();
         let pending = metrics.begin(started);
         let (mut response, took) = match (route.handler, &self.gateway) {
@@ -120,6 +124,9 @@ impl HttpRoutes {
             }
         };
         pending.finish(response.status(), took);
+        if names_index && let Ok(replica) = self.service.handle() {
+            response.headers_mut().insert(X_APPLIED, replica.status().applied_index.0.into());
+        }
         response.headers_mut().extend(found.allowed.map(|methods| (header::ALLOW, methods)));
         // A response to HEAD keeps the length of the body that it omits.
         if let Some(bytes) = response.size_hint().exact() {
@@ -143,15 +150,20 @@ impl HttpRoutes {
             CallTerms { kind: operation.kind, started: record.started, timeout, requires_leader: false };
         let mut call = admit(service, operation, (head.method.as_str(), &head), terms, &record.trace).await?;
         call.terms.requires_leader = check_leader(service, &head.headers, operation.kind)?;
+        call.permit.bound = parse_bound(&head.headers)?;
+        let ageing_token = ageing_token(&call, &head.headers);
         let request = Request::from_parts(head, body);
         let line = service.audit().begin_route(&call.permit, operation.need);
-        let result = match handler {
+        let mut result = match handler {
             RouteHandler::Now(handler) => handler(self, &call, &request),
             RouteHandler::Later(handler) => handler(self, &call, request).await,
             RouteHandler::Gateway => unreachable!("a port has the gateway's rows only if it has a gateway"),
         };
         if let Some(line) = line {
             line.end_route(result.as_ref().err().map(|problem| &*problem.detail));
+        }
+        if let (Some(login), Ok(response)) = (ageing_token, &mut result) {
+            Box::pin(add_successor(&call, login, response)).await;
         }
         if call.terms.requires_leader && operation.kind == RequestKind::Events {
             return Ok(result?.map(|events| while_led(events, Arc::clone(service))));

@@ -22,7 +22,7 @@ use super::query::Parameters;
 use super::txn::entry;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::SMALL_BYTES;
-use crate::client::internal::{X_CLUSTER, X_PROGRESS};
+use crate::client::internal::{X_CLUSTER, X_CONTINUES, X_PROGRESS};
 use crate::client::wire::{ChangeEntry, Text, X_REVISION};
 use crate::kv::{Keys, RowChange};
 use crate::service::{ErrorCode, RequestError, Service, Share, Watch};
@@ -73,8 +73,12 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
         Ok::<_, RequestError>(feed.next().await?.map(|piece| (piece, feed)))
     }));
     let replica = call.service.handle()?;
-    let origin =
-        [(X_CLUSTER, replica.identity().0.to_string()), (X_REVISION, replica.summary().revision.to_string())];
+    let source = replica.access().access().follow().link.as_ref().map(|link| link.cluster_id);
+    let origin = [
+        (X_CLUSTER, replica.identity().0.to_string()),
+        (X_CONTINUES, source.map_or_else(|| "none".to_owned(), |id| id.to_string())),
+        (X_REVISION, replica.summary().revision.to_string()),
+    ];
     Ok((headers, origin, asked_interval.map(|asked| [(X_PROGRESS, asked)]), Body::from_stream(pieces))
         .into_response())
 }

@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::AccessOps;
 use super::administrators::Caller;
@@ -19,6 +20,7 @@ use crate::types::Password;
 
 /// Longer tokens are refused unread.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
+const SUCCESSOR_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// All that a request says about its sender.
 pub(crate) struct Credentials<'a> {
@@ -257,6 +259,25 @@ impl AccessOps {
         let issued = self.issue_token(name, revision, deadline).await;
         line.end(issued.as_ref().map(|_| None));
         issued
+    }
+
+    /// Returns the login of the member-issued `token` that has authenticated `permit`, once a tenth of its time has passed.
+    ///
+    /// Use extends a token only at the member that sees it. The others go by the expiry that was signed.
+    pub(crate) fn ageing_login(&self, permit: &Permit, token: &str) -> Option<Login> {
+        if permit.method != AuthMethod::Token || self.auth.settings.jwt.is_some() {
+            return None;
+        }
+        let (now, ttl_seconds) = (unix_seconds(), self.auth.settings.token_ttl.as_secs());
+        let login = self.auth.tokens.get(token, now, ttl_seconds)?;
+        (login.expires.saturating_sub(now) < ttl_seconds - ttl_seconds / 10).then_some(login)
+    }
+
+    /// Returns a token with a new expiry. It keeps the auth revision, so a change of the password ends it too.
+    pub(crate) async fn issue_successor(&self, login: &Login, deadline: Instant) -> Option<String> {
+        // The first token of a process needs a write, for which a response that is ready must not wait long.
+        let deadline = deadline.min(Instant::now() + SUCCESSOR_WAIT_MAX);
+        timeout_at(deadline, self.issue_token(&login.name, login.revision?, deadline)).await.ok()?.ok()
     }
 
     async fn issue_token(

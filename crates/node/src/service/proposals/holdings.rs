@@ -29,7 +29,7 @@ impl ProposalOps {
             SubmitError::Txn(TxnError::QuotaExceeded) => {
                 return full_of_leases(&*self.local.handle().ok()?.store()?);
             }
-            SubmitError::Txn(_) | SubmitError::ReadsGone { .. } => return None,
+            SubmitError::Txn(_) | SubmitError::ReadsGone { .. } | SubmitError::Forgotten => return None,
         };
         let why = match (refusal, permit.principal()) {
             (AccessError::OutcomeTooLarge, _) => format!(

@@ -88,7 +88,7 @@ impl ProposalOps {
                 .local
                 .memory_alarm()
                 .map_or_else(|| error.into(), |detail| RequestError::new(ErrorCode::NoSpace, detail)),
-            SubmitError::Txn(_) | SubmitError::ReadsGone { .. } => error.into(),
+            SubmitError::Txn(_) | SubmitError::ReadsGone { .. } | SubmitError::Forgotten => error.into(),
         })
     }
 

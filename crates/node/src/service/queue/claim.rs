@@ -27,7 +27,7 @@ use crate::kv::{
 };
 use crate::service::random::random_id;
 use crate::service::{ErrorCode, Permit, RequestError, RequestFailure};
-use crate::types::Revision;
+use crate::types::{LogIndex, Revision};
 
 /// A member that is cut off tries to leave the queue for at least so long. After that, the place ends with its lease.
 const PATIENCE: Duration = Duration::from_hours(1);
@@ -52,8 +52,14 @@ pub(super) fn unchanged(_: &QueueOps, written: Written) -> CompareTarget {
 pub(super) struct Claim {
     writer: Arc<KeyWriter>,
     written: Option<Written>,
-    /// A later write, whose outcome is unknown.
-    pending: Option<Command>,
+    pending: Option<PendingWrite>,
+}
+
+/// A later write, whose outcome is unknown.
+struct PendingWrite {
+    command: Command,
+    /// What this member had applied before it.
+    bound: LogIndex,
 }
 
 struct KeyWriter {
@@ -91,7 +97,10 @@ impl Claim {
         // Only the idempotency key can tell later whether this call wrote the key, or its retry did.
         let idempotency_key = IdempotencyKey::new(format!("queue-{:x}", random_id()?)).ok();
         let action = self.writer.only_if(CompareTarget::ModRevision(expected), ops).into();
-        let result = self.writer.write(self.pending.insert(Command { action, idempotency_key })).await;
+        let bound = self.writer.queues.local.handle()?.status().applied_index;
+        let pending =
+            self.pending.insert(PendingWrite { command: Command { action, idempotency_key }, bound });
+        let result = self.writer.write(&pending.command, None).await;
         if !result.as_ref().is_err_and(|error| error.outcome == WriteOutcome::Unknown) {
             self.pending = None;
         }
@@ -126,13 +135,14 @@ impl KeyWriter {
         Some(Written { revision: result.revision, created: *create_revision, may_be_held })
     }
 
-    async fn write(&self, command: &Command) -> Result<TxnResult, RequestError> {
-        self.queues.keys.write(&self.permit, command.clone(), self.queues.local.step_deadline()).await
+    async fn write(&self, command: &Command, bound: Option<LogIndex>) -> Result<TxnResult, RequestError> {
+        let permit = Permit { bound, ..self.permit.clone() };
+        self.queues.keys.write(&permit, command.clone(), self.queues.local.step_deadline()).await
     }
 
-    async fn leave(self: Arc<Self>, mut written: Option<Written>, pending: Option<Command>) {
-        if let Some(command) = pending {
-            written = self.insist(&command).await.and_then(|result| self.written(&result));
+    async fn leave(self: Arc<Self>, mut written: Option<Written>, pending: Option<PendingWrite>) {
+        if let Some(PendingWrite { command, bound }) = pending {
+            written = self.insist(&command, Some(bound)).await.and_then(|result| self.written(&result));
         }
         let Some(written) = written.filter(|written| !written.may_be_held) else { return };
         let mut delete = smallvec![Op::Delete(Keys::One(self.key.clone()))];
@@ -146,16 +156,16 @@ impl KeyWriter {
         if !self.entry.begin_delete(written.created) {
             return;
         }
-        if self.insist(&self.only_if(still_own(&self.queues, written), delete).into()).await.is_none() {
+        if self.insist(&self.only_if(still_own(&self.queues, written), delete).into(), None).await.is_none() {
             // The last attempt may still be on its way, so the entry stays.
             tokio::time::sleep(DELETE_LIFETIME).await;
         }
     }
 
     /// Repeats a write through an outage, which is what ends most calls early.
-    async fn insist(&self, command: &Command) -> Option<TxnResult> {
+    async fn insist(&self, command: &Command, bound: Option<LogIndex>) -> Option<TxnResult> {
         for pause in Backoff::REQUEST.within(PATIENCE) {
-            let error = match self.write(command).await {
+            let error = match self.write(command, bound).await {
                 Ok(result) => return Some(result),
                 Err(error) => error,
             };

@@ -12,9 +12,10 @@ use tokio::sync::oneshot;
 use super::MemoryReplica;
 use crate::driver::messages::{Callers, Request, WriteReply};
 use crate::driver::{Refusal, RefusalReason, RoleName};
-use crate::kv::internal::StateMachine;
+use crate::kv::internal::{StateMachine, SubmitError, bound_of, may_be_forgotten};
 use crate::kv::{Action, Command, Op, OpResult, Submission, Txn, TxnResult, View, Work};
-use crate::types::{LogIndex, LogTime, NodeId, Term};
+use crate::raft::FEATURE_LEVEL;
+use crate::types::{IdempotencyKey, LogIndex, LogTime, NodeId, Term};
 
 /// After so long without contact, a leader is replaced and a follower knows that it has none.
 const ELECTION_TIME: Duration = Duration::from_millis(1_500);
@@ -25,9 +26,15 @@ pub struct MemoryCluster {
     /// Another one: idempotency keys are ignored.
     pub forgets: bool,
     members: Vec<MemoryMember>,
-    log: Vec<(LogTime, Submission)>,
+    log: Vec<MemoryEntry>,
     leader: usize,
     term: Term,
+}
+
+struct MemoryEntry {
+    time: LogTime,
+    bound: Option<LogIndex>,
+    submission: Submission,
 }
 
 struct MemoryMember {
@@ -69,7 +76,19 @@ impl MemoryCluster {
     /// Drops the whole history.
     pub fn compact(&mut self, now: Duration) {
         let revision = self.members[self.leader].replica.handle.summary().revision;
-        self.log.push((log_time(now), Command::from(Action::Compact(revision)).into()));
+        let submission = Command::from(Action::Compact(revision)).into();
+        self.log.push(MemoryEntry { time: log_time(now), bound: None, submission });
+    }
+
+    /// Fills the room for outcomes, so that all earlier ones are forgotten.
+    pub fn flood_outcomes(&mut self, now: Duration) {
+        // Nested transactions count most for the least work.
+        let txn = Txn { success: vec![Op::Txn(Box::default()); 5_000].into(), ..Txn::default() };
+        for _ in 0..70 {
+            let idempotency_key = IdempotencyKey::new(format!("flood-{}", self.log.len())).ok();
+            let submission = Command { action: txn.clone().into(), idempotency_key }.into();
+            self.log.push(MemoryEntry { time: log_time(now), bound: None, submission });
+        }
     }
 
     /// Applies what the last tick has appended, and appends what has arrived, at the members that are `connected`.
@@ -103,7 +122,7 @@ impl MemoryCluster {
             status.role =
                 if status.leader == Some(status.node_id) { RoleName::Leader } else { RoleName::Follower };
         }
-        for (_, submission) in self.log[committed..].iter_mut().filter(|_| self.forgets) {
+        for MemoryEntry { submission, .. } in self.log[committed..].iter_mut().filter(|_| self.forgets) {
             if let Work::Command(command) = &mut submission.work {
                 command.idempotency_key = None;
             }
@@ -118,7 +137,11 @@ fn log_time(now: Duration) -> LogTime {
 impl MemoryMember {
     fn new(at: usize) -> Self {
         let (replica, requests) = MemoryReplica::without_thread();
-        replica.status.write().unwrap().node_id = NodeId(at as u64 + 1);
+        {
+            let mut status = replica.status.write().unwrap();
+            status.node_id = NodeId(at as u64 + 1);
+            Arc::make_mut(&mut status.configuration).feature_level = FEATURE_LEVEL;
+        }
         let (led_at, applied, unsent, appended, reads, seen_names) = Default::default();
         Self { replica, requests, led_at, applied, unsent, appended, reads, seen_names }
     }
@@ -138,12 +161,12 @@ impl MemoryMember {
         }
     }
 
-    fn send(&mut self, log: &mut Vec<(LogTime, Submission)>, term: Term, now: Duration) {
+    fn send(&mut self, log: &mut Vec<MemoryEntry>, term: Term, now: Duration) {
         for UnsentWrite { command, reply, .. } in self.unsent.drain(..) {
             let submission = Submission::decode(&command).unwrap();
             if !matches!(&submission.work, Work::Command(command) if command.is_void(term)) {
                 self.appended.extend(reply.map(|reply| (log.len(), reply)));
-                log.push((log_time(now), submission));
+                log.push(MemoryEntry { time: log_time(now), bound: bound_of(&command), submission });
             }
         }
     }
@@ -165,12 +188,17 @@ impl MemoryMember {
         });
     }
 
-    fn apply(&mut self, log: &[(LogTime, Submission)], rereads: bool) {
+    fn apply(&mut self, log: &[MemoryEntry], rereads: bool) {
         let MemoryReplica { handle, store, revision, .. } = &*self.replica;
-        for (at, (time, submission)) in log.iter().enumerate().skip(self.applied) {
-            let (level, index) = (handle.feature_level(), LogIndex(at as u64 + 1));
-            let mut result =
-                store.change(|store| store.execute(level, index, *time, submission.clone(), &mut Vec::new()));
+        for (at, MemoryEntry { time, bound, submission }) in log.iter().enumerate().skip(self.applied) {
+            // The status counts a first entry that is not in the log.
+            let (level, index) = (handle.feature_level(), LogIndex(at as u64 + 2));
+            let mut result = store.change(|store| {
+                if bound.is_some_and(|bound| may_be_forgotten(store, index, *time, submission, bound)) {
+                    return Err(SubmitError::Forgotten);
+                }
+                store.execute(level, index, *time, submission.clone(), &mut Vec::new())
+            });
             if rereads
                 && let Work::Command(Command { action: Action::Txn(txn), idempotency_key: Some(name) }) =
                     &submission.work

@@ -214,7 +214,7 @@ impl Replay {
         }
         let refusals = [answer, &expected].map(|result| match result {
             Err(SubmitError::Denied { refusal, .. }) => Some(*refusal),
-            Ok(_) | Err(SubmitError::Txn(_) | SubmitError::ReadsGone { .. }) => None,
+            Ok(_) | Err(SubmitError::Txn(_) | SubmitError::ReadsGone { .. } | SubmitError::Forgotten) => None,
         });
         if refusals[0] != refusals[1] {
             let what =

@@ -23,9 +23,9 @@ use super::access::{Decoded, decode_submission};
 use super::{CommandError, Malformed, Undecodable, length, take, take_bytes, take_u32};
 use crate::kv::access::AccessChange;
 use crate::kv::follow::{FollowChange, MirroredChange};
+use crate::kv::forgotten::{prefix_bytes, without_prefixes};
 use crate::kv::values::compression::{EXPANDED_BYTES_MAX, compress, expand};
 use crate::kv::{Action, Op, Store, Submission, Txn, Work};
-use crate::wall_time::{proposed_bytes, without_time};
 
 const COMPRESSED: u8 = 5;
 const HEAD_BYTES: usize = 1 + 2 * 4;
@@ -157,7 +157,7 @@ pub fn compress_entry(encoded: &Bytes, bytes_min: usize) -> Option<Bytes> {
 }
 
 fn proposed(data: &[u8]) -> &[u8] {
-    &data[data.len() - proposed_bytes(data)..]
+    &data[prefix_bytes(data)..]
 }
 
 pub(super) fn is_compressed(data: &[u8]) -> bool {
@@ -184,7 +184,7 @@ pub fn command_bytes(data: &[u8]) -> usize {
     }
 }
 
-/// Decodes data without a time, and checks all but the content of its frames.
+/// Decodes data without a time or a bound, and checks all but the content of its frames.
 pub(super) fn outline(mut rest: Bytes) -> Decoded<(Submission, CompressedValues)> {
     if rest.first() != Some(&COMPRESSED) {
         return Ok((decode_submission(rest)?, Vec::new()));
@@ -215,7 +215,9 @@ pub(super) fn outline(mut rest: Bytes) -> Decoded<(Submission, CompressedValues)
 /// # Errors
 /// Bytes that no replica could apply.
 pub fn decode_outline(data: &Bytes) -> Result<Submission, CommandError> {
-    outline(without_time(data)).map(|(submission, _)| submission).map_err(|error| CommandError(error.text()))
+    outline(without_prefixes(data))
+        .map(|(submission, _)| submission)
+        .map_err(|error| CommandError(error.text()))
 }
 
 /// Decodes an entry, and returns its frames too.
@@ -223,7 +225,7 @@ pub fn decode_outline(data: &Bytes) -> Result<Submission, CommandError> {
 /// # Errors
 /// Why it cannot be applied.
 pub fn decode_entry(data: &Bytes) -> Result<(Submission, EntryFrames), EntryError> {
-    let (mut submission, values) = outline(without_time(data))?;
+    let (mut submission, values) = outline(without_prefixes(data))?;
     if values.is_empty() {
         return Ok((submission, EntryFrames::default()));
     }

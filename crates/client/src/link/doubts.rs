@@ -1,0 +1,74 @@
+//! Keeps a write with an idempotency key from being applied again after the cluster has forgotten its outcome.
+//!
+//! Every attempt carries a *bound*: a log index that was applied before the write was first sent. The cluster refuses the attempt
+//! if it may have evicted an outcome since. The first attempt needs one too, because a member that hangs may read it last.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+
+use hyper::header::{HeaderMap, HeaderValue};
+use tokio::time::Instant;
+
+use super::locked;
+use super::policy::{REPEAT_MAX, is_result};
+use crate::client::internal::X_APPLIED;
+use crate::client::{ClientError, WriteOutcome};
+
+/// Fewer doubts than this are not worth checking for their age.
+const PRUNED_FROM: usize = 1_024;
+
+/// The writes that may have been applied without a response, by their idempotency keys. A caller may repeat one in a later call.
+#[derive(Debug, Default)]
+pub(super) struct Doubts(Mutex<DoubtTable>);
+
+#[derive(Debug, Default)]
+struct DoubtTable {
+    /// From the latest response that had one. It is not the highest, because the address may lead to another cluster by now.
+    applied: u64,
+    writes: HashMap<HeaderValue, Doubt>,
+    /// The number of doubts that the last pruning has kept.
+    kept: usize,
+}
+
+#[derive(Debug)]
+struct Doubt {
+    bound: u64,
+    /// Those that were sent, and are not known to have done nothing.
+    attempts: u32,
+    began: Instant,
+}
+
+impl Doubts {
+    pub(super) fn note_applied(&self, response: &HeaderMap) {
+        if let Some(applied) = response.get(X_APPLIED).and_then(|index| index.to_str().ok()?.parse().ok()) {
+            locked(&self.0).applied = applied;
+        }
+    }
+
+    /// Notes that an attempt is sent. Returns its bound, and whether it is the only attempt that could take effect.
+    pub(super) fn begin(&self, key: &HeaderValue) -> (u64, bool) {
+        let table = &mut *locked(&self.0);
+        if table.writes.len() >= PRUNED_FROM.max(2 * table.kept) {
+            // By then the cluster has let the outcome expire, and no bound helps.
+            table.writes.retain(|_, doubt| doubt.began.elapsed() < 2 * REPEAT_MAX);
+            table.kept = table.writes.len();
+        }
+        let new = || Doubt { bound: table.applied, attempts: 0, began: Instant::now() };
+        let doubt = table.writes.entry(key.clone()).or_insert_with(new);
+        doubt.attempts += 1;
+        (doubt.bound, doubt.attempts == 1)
+    }
+
+    /// Notes how an attempt has ended, and returns whether the write is still in doubt. One that is cancelled stays so.
+    pub(super) fn end(&self, key: &HeaderValue, error: Option<&ClientError>) -> bool {
+        let writes = &mut locked(&self.0).writes;
+        // Another attempt has had its result meanwhile.
+        let Some(doubt) = writes.get_mut(key) else { return true };
+        match error {
+            Some(error) if is_result(error) => doubt.attempts = 0,
+            Some(error) => doubt.attempts -= u32::from(error.outcome() == WriteOutcome::NotApplied),
+            None => doubt.attempts = 0,
+        }
+        doubt.attempts > 0 || writes.remove(key).is_none()
+    }
+}

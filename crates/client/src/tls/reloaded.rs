@@ -1,0 +1,95 @@
+//! A client's TLS settings, which follow their files.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use super::certificates::{self, provider};
+use super::{ConnectorSettings, IdentitySettings, PeerSecrets, TlsError};
+
+pub(super) struct ReloadedConfig {
+    settings: ConnectorSettings,
+    loaded: Mutex<Loaded>,
+}
+
+struct Loaded {
+    authorities: Arc<RootCertStore>,
+    shown: Option<Arc<CertifiedKey>>,
+    /// Its clones share the sessions that can be resumed. A resumed session shows no certificate, so each change needs a new one.
+    config: ClientConfig,
+}
+
+impl ReloadedConfig {
+    pub(super) fn new(settings: &ConnectorSettings) -> Result<Self, TlsError> {
+        let authorities = match &settings.ca {
+            Some(path) => read_authorities(path)?,
+            None => certificates::authorities_of_machine()?,
+        };
+        let loaded = Loaded::new(authorities, read_identity(settings)?)?;
+        // The program may change its directory.
+        let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        let identity = settings.identity.as_ref();
+        let settings = ConnectorSettings {
+            ca: settings.ca.as_ref().map(absolute),
+            identity: identity
+                .map(|files| IdentitySettings { cert: absolute(&files.cert), key: absolute(&files.key) }),
+            administrator: settings.administrator.as_ref().map(absolute),
+            server_name: None,
+        };
+        Ok(Self { settings, loaded: Mutex::new(loaded) })
+    }
+
+    /// Returns the settings for a connection now. What cannot be read stays as it was: its files may be half replaced.
+    pub(super) fn current(&self) -> ClientConfig {
+        let ConnectorSettings { ca, identity, administrator, .. } = &self.settings;
+        // A pipe has been read to its end, and opening one may wait for a writer.
+        let authorities =
+            ca.as_deref().filter(|path| path.is_file()).and_then(|path| read_authorities(path).ok());
+        let is_readable = match identity {
+            Some(files) => files.cert.is_file() && files.key.is_file(),
+            None => administrator.as_deref().is_some_and(Path::is_file),
+        };
+        let shown = is_readable.then(|| read_identity(&self.settings).ok()).flatten().flatten();
+
+        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let authorities = authorities.filter(|found| found.roots != loaded.authorities.roots);
+        let shown = shown.filter(|found| loaded.shown.as_ref().is_none_or(|known| known.cert != found.cert));
+        if authorities.is_some() || shown.is_some() {
+            let authorities = authorities.unwrap_or_else(|| Arc::clone(&loaded.authorities));
+            if let Ok(renewed) = Loaded::new(authorities, shown.or_else(|| loaded.shown.clone())) {
+                *loaded = renewed;
+            }
+        }
+        loaded.config.clone()
+    }
+}
+
+impl Loaded {
+    fn new(authorities: Arc<RootCertStore>, shown: Option<Arc<CertifiedKey>>) -> Result<Self, TlsError> {
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(Arc::clone(&authorities));
+        let config = match shown.clone() {
+            Some(shown) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown))),
+            None => builder.with_no_client_auth(),
+        };
+        Ok(Self { authorities, shown, config })
+    }
+}
+
+fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
+    certificates::authorities(path, &certificates::read(path)?)
+}
+
+fn read_identity(settings: &ConnectorSettings) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
+    Ok(match (&settings.identity, &settings.administrator) {
+        (Some(files), _) => {
+            let cert = certificates::read(&files.cert)?;
+            Some(certificates::identity(files, &cert, &certificates::read(&files.key)?)?.key)
+        }
+        (None, Some(secret)) => Some(PeerSecrets::read(secret)?.administrator()?.certificate()),
+        (None, None) => None,
+    })
+}
