@@ -125,27 +125,39 @@ impl Waiter<'_> {
         match timeout(longest, self.wait(place)).await {
             Ok(ended) => ended,
             Err(_elapsed) if longest.is_zero() => Err(self.not_released()),
-            Err(_elapsed) => Err(self.why_wait_has_ended().await),
+            Err(_elapsed) => self.after_wait().await,
         }
     }
 
     /// Asks the cluster, because a waiter hears nothing from a holder that goes on, and nothing in an outage either.
-    async fn why_wait_has_ended(&self) -> CliError {
+    async fn after_wait(&mut self) -> Result<LockGuard, CliError> {
         // Its lease was not renewed for a while, so the outage has cost this client its turn.
         let was_cut_off = !self.session.status().is_connected() || store::internal::has_lapsed(&self.session);
         let unknown = |why| {
             format!("--wait has ended, and it is not known whether `{}` was released: {why}", self.name)
         };
-        match store::internal::first_in_queue(&self.store, self.name).await {
+        Err(match store::internal::first_in_queue(&self.store, self.name).await {
             Ok(Some(first)) if first.lease != Some(self.session.lease()) => self.not_released(),
             Ok(_) if was_cut_off => CliError::Detailed(
                 Outcome::Unavailable,
                 format!("`{}` is free, but the cluster was unavailable until --wait had ended", self.name),
             ),
-            // It was released just too late.
-            Ok(_) => self.not_released(),
+            // The news is still on its way, or the member that was to bring it hangs.
+            Ok(_) => return self.take_if_free().await,
             Err(error) => self.flags.client.explain_store(&error).reworded(unknown),
+        })
+    }
+
+    async fn take_if_free(&mut self) -> Result<LockGuard, CliError> {
+        let flags = self.flags;
+        let explain = |error| flags.client.explain_store(&error);
+        let mut place = QueuePlace::join(&self.session, self.name, self.value).await.map_err(explain)?;
+        // The key that has waited may still be there. It is being deleted.
+        let holder = place.holder().await.map_err(explain)?;
+        if holder.is_some_and(|holder| holder.lease != Some(self.session.lease())) {
+            return Err(self.not_released());
         }
+        timeout(flags.client.timeout.0, self.wait(place)).await.unwrap_or_else(|_| Err(self.not_released()))
     }
 
     fn not_released(&self) -> CliError {

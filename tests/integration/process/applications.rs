@@ -146,6 +146,22 @@ fn a_wait_that_ends_blames_the_holder_only_if_the_cluster_names_one() {
 }
 
 #[test]
+fn a_wait_that_ends_takes_a_lock_that_was_released_while_its_member_hung() {
+    let cluster = Cluster::start(3);
+    let holder = Running::command(&cluster, "elect job first --ttl=600");
+    holder.says("leader first");
+    let hanging = (cluster.leader() + 1) % 3;
+    let mut endpoints = cluster.addresses();
+    endpoints.swap(0, hanging);
+    let flags = format!("--ttl=600 --wait=5s --endpoints={}", endpoints.join(","));
+    let mut waiter = Running::command(&cluster, &format!("lock job {flags} -- echo ran"));
+    waiter.says("waiting for");
+    cluster.nodes[hanging].signal(Signal::STOP);
+    holder.process.signal(Signal::INT);
+    assert!(waiter.code() == Some(0) && waiter.said().contains("ran\n"), "{}", waiter.said());
+}
+
+#[test]
 fn a_new_cluster_at_the_same_address_ends_a_watch_and_refills_a_cache() {
     let mut cluster = Cluster::start(1);
     let _holder = Running::command(&cluster, "elect job first --ttl=600");
