@@ -307,7 +307,8 @@ fn an_imported_etcd_keeps_its_users_passwords_and_permissions() {
 
 #[test]
 fn a_jwt_of_either_server_is_accepted_by_the_other() {
-    let (folder, key) = (Folder::new(), rcgen::KeyPair::generate().unwrap());
+    let (folder, key) =
+        (Folder::new(), rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let path = folder.path().join("jwt.key");
     fs::write(&path, key.serialize_pem()).unwrap();
     let flags = [CHEAP, &format!("--auth-token=jwt,sign-method=ES256,priv-key={}", path.display())];

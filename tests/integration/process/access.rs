@@ -259,7 +259,10 @@ fn projected_token(key: &rcgen::KeyPair, account: &str, audience: &str) -> Strin
 
 #[test]
 fn a_service_account_needs_no_password_and_its_issuer_may_change_keys() {
-    let (folder, [old, new]) = (Folder::new(), [(); 2].map(|()| rcgen::KeyPair::generate().unwrap()));
+    let (folder, [old, new]) = (
+        Folder::new(),
+        [(); 2].map(|()| rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()),
+    );
     let keys = folder.path().join("keys.pem");
     fs::write(&keys, old.public_key_pem()).unwrap();
     let file = format!("--service-account-keys={}", keys.display());

@@ -40,6 +40,9 @@ pub use settings::{
 pub use slots::{ConnectionSlot, Idle, Slots};
 pub use wire::{PeerCertificate, Wire};
 
+/// For the keys that a member makes itself. The library's default is P-384, whose handshakes take many times as long.
+const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
+
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {

@@ -3,6 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, KeyPair};
+
+use super::KEY_ALGORITHM;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::crypto::{
     WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
@@ -20,8 +22,10 @@ pub(super) const LIFETIME: Duration = Duration::from_hours(24 * 365);
 /// A new key, and a certificate for these hosts that it has signed itself.
 pub(super) fn identity(hosts: &[String], now: SystemTime) -> Result<CertificateAndKey, TlsError> {
     let failed = |error: rcgen::Error| TlsError::Derive(error.to_string());
-    let (key, mut params) =
-        (KeyPair::generate().map_err(failed)?, CertificateParams::new(hosts).map_err(failed)?);
+    let (key, mut params) = (
+        KeyPair::generate_for(KEY_ALGORITHM).map_err(failed)?,
+        CertificateParams::new(hosts).map_err(failed)?,
+    );
     (params.not_before, params.not_after) = ((now - Duration::from_hours(1)).into(), (now + LIFETIME).into());
     let chain = vec![params.self_signed(&key).map_err(failed)?.der().clone()];
     let key =

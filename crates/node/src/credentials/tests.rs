@@ -121,7 +121,10 @@ fn keys_of(key: &KeyPair) -> IssuerKeys {
 
 #[tokio::test]
 async fn a_service_accounts_token_needs_the_issuer_the_audience_and_its_time() {
-    let (key, accounts) = (KeyPair::generate().unwrap(), ServiceAccounts::new("kuberaft".into(), None));
+    let (key, accounts) = (
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap(),
+        ServiceAccounts::new("kuberaft".into(), None),
+    );
     accounts.set_keys(keys_of(&key));
     assert_eq!(verify_account(&accounts, &key, json!({})).await.unwrap(), "system:serviceaccount:a:app");
     for (change, expected) in [
@@ -139,8 +142,10 @@ async fn a_service_accounts_token_needs_the_issuer_the_audience_and_its_time() {
 
 #[tokio::test]
 async fn a_token_of_an_unknown_key_asks_for_the_issuers_keys_once() {
-    let ([old, new], accounts) =
-        ([(); 2].map(|()| KeyPair::generate().unwrap()), ServiceAccounts::new("kuberaft".into(), None));
+    let ([old, new], accounts) = (
+        [(); 2].map(|()| KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap()),
+        ServiceAccounts::new("kuberaft".into(), None),
+    );
     let rotate = async || {
         accounts.keys_wanted().await;
         accounts.set_keys(IssuerKeys::parse("k8s", new.public_key_pem().as_bytes()).unwrap());
@@ -153,8 +158,10 @@ async fn a_token_of_an_unknown_key_asks_for_the_issuers_keys_once() {
 
 #[tokio::test]
 async fn a_review_that_fails_is_no_verdict() {
-    let (key, verdicts) =
-        (KeyPair::generate().unwrap(), Mutex::new(vec![Err("away".to_owned()), Ok(false), Ok(true)]));
+    let (key, verdicts) = (
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap(),
+        Mutex::new(vec![Err("away".to_owned()), Ok(false), Ok(true)]),
+    );
     let review: ReviewToken =
         Arc::new(move |_| Box::pin(std::future::ready(verdicts.lock().unwrap().pop().unwrap())));
     let accounts = ServiceAccounts::new("kuberaft".into(), Some(review));
@@ -239,7 +246,10 @@ async fn a_guesser_that_does_not_wait_cannot_tell_the_right_password() {
 
 #[tokio::test]
 async fn a_token_of_the_api_servers_second_issuer_is_accepted_and_a_review_needs_no_keys() {
-    let (key, accounts) = (KeyPair::generate().unwrap(), ServiceAccounts::new("kuberaft".into(), None));
+    let (key, accounts) = (
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap(),
+        ServiceAccounts::new("kuberaft".into(), None),
+    );
     accounts.set_keys(keys_of(&key));
     let second = json!({"iss": "earlier", "kubernetes.io": {"namespace": "a"}});
     verify_account(&accounts, &key, second.clone()).await.unwrap();

@@ -78,7 +78,7 @@ impl Authority {
     /// A certificate with a key of its own.
     pub(crate) fn sign(&self, leaf: &Leaf<'_>) -> Result<CertifiedKey, TlsError> {
         let derive = |error: rcgen::Error| TlsError::Derive(error.to_string());
-        let key = KeyPair::generate().map_err(derive)?;
+        let key = KeyPair::generate_for(crate::tls::KEY_ALGORITHM).map_err(derive)?;
         let mut params = CertificateParams::default();
         let name = leaf.dns_name.try_into().map_err(derive)?;
         params.subject_alt_names = vec![SanType::DnsName(name)];
