@@ -59,6 +59,11 @@ impl<S> ValidAuthorities<S> {
 }
 
 impl Rewriter {
+    /// The library takes a part of the preface for a malformed request of HTTP/1, so it gets that in one piece.
+    fn has_output(&self) -> bool {
+        !self.output.is_empty() && (self.is_done || self.preface_bytes == PREFACE.len())
+    }
+
     fn feed(&mut self, mut input: &[u8]) {
         while !input.is_empty() && !self.is_done {
             let preface = &PREFACE[self.preface_bytes..];
@@ -216,7 +221,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ValidAuthorities<S> {
         let Self { stream, rewriter: slot } = &mut *self;
         let Some(rewriter) = slot else { return Pin::new(stream).poll_read(cx, buffer) };
         // Returning nothing would mean the end of the connection.
-        while rewriter.output.is_empty() {
+        while !rewriter.has_output() {
             let before = buffer.filled().len();
             ready!(Pin::new(&mut *stream).poll_read(cx, buffer))?;
             if buffer.filled().len() == before {

@@ -9,7 +9,9 @@ use std::time::SystemTime;
 
 use axum::body::Body;
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Version, header};
+use axum::http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version, header,
+};
 use axum::response::IntoResponse;
 
 pub use hosts::{AllowedHost, AllowedHostError};
@@ -19,6 +21,7 @@ pub(super) use request_line::{Fragments, RequestLines};
 use super::Problem;
 use super::problem::ProblemKinds;
 use super::request_metrics::RouteMetrics;
+use super::serve::HEAD_BYTES_MAX;
 use crate::api::grpc::GrpcRoutes;
 use crate::api::request::body::discard;
 use crate::api::request::headers::any_of;
@@ -54,6 +57,10 @@ impl Gate {
         has_fragment: bool,
         refusal: Option<RequestError>,
     ) -> GateResult {
+        if is_head_too_large(&request) {
+            let refusal = (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, [(header::CONNECTION, "close")]);
+            return Err(Box::new(refusal.into_response()));
+        }
         let checked = if has_fragment { Err(fragment()) } else { self.check(&request) };
         let problem = match checked.map(|()| refusal.or_else(|| promises::check(&request).err())) {
             Ok(None) => return Ok(request),
@@ -114,6 +121,13 @@ pub(super) fn seal(mut response: Response<Body>, version: Version) -> Response<B
         headers.insert(header::DATE, date.try_into().expect("a date is ASCII"));
     }
     response
+}
+
+/// In HTTP/1, the library checks the size only of a head that is not yet whole, so it accepts more or less as the reads fall.
+fn is_head_too_large(request: &Request<Body>) -> bool {
+    let target_bytes = || request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    let header_bytes = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
+    request.version() != Version::HTTP_2 && target_bytes() + header_bytes.sum::<usize>() > HEAD_BYTES_MAX
 }
 
 fn fragment() -> Problem {
