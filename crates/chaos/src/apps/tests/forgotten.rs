@@ -21,6 +21,8 @@ async fn put_across_a_flood(bug: Option<Bug>) -> (Result<(), ErrorKind>, u64) {
         jobs.next().await.unwrap().unwrap();
         world.set_member(1, Health::Down);
         world.flood_outcomes();
+        // The client gives up that attempt, whose response would otherwise arrive after all.
+        sleep(Duration::from_secs(4)).await;
         world.set(Faults::default());
     };
     let (result, ()) = tokio::join!(store.put("job", "invoice"), lose_response);

@@ -219,7 +219,7 @@ fn a_retry_is_answered_or_refused_and_never_applied_again() {
     let limit = outcomes_of_user(&shared.store, "0").limit;
     // One outcome can push out all others, and be pushed out by a small one.
     let whole_share = usize::try_from((limit - 384) / 64).unwrap();
-    let mut written = Vec::new();
+    let (crowded, mut written) = (shared.index, Vec::new());
     for key in 0..600 {
         // Time passes, so that the crowd's outcomes expire after the user has lost some to them.
         shared.time += if key == 1 { REMEMBERED_MICROS / 2 } else { REMEMBERED_MICROS / 1_000 };
@@ -236,7 +236,7 @@ fn a_retry_is_answered_or_refused_and_never_applied_again() {
             !shared.refuses("0", usize::MAX, shared.index),
             "a new write with a current bound is applied"
         );
-        assert!(!shared.refuses("1", 0, 0), "one user's evictions are not another's");
+        assert!(!shared.refuses("1", 0, crowded), "one user's evictions are not another's");
     }
     let (key, bound, _) = written[1];
     assert!(shared.refuses("0", key, bound) && shared.refuses("0", key, u64::MAX));

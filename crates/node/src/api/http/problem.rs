@@ -125,7 +125,7 @@ impl From<RequestError> for Problem {
                 (StatusCode::SERVICE_UNAVAILABLE, "no_source")
             }
             RequestFailure::Unreadable => (StatusCode::SERVICE_UNAVAILABLE, "unreadable"),
-            RequestFailure::Forgotten => (StatusCode::CONFLICT, crate::client::internal::OUTCOME_FORGOTTEN),
+            RequestFailure::Forgotten => (StatusCode::CONFLICT, "outcome_forgotten"),
             // A 4xx promises that nothing was applied, and clients repeat a request after 503 and 504.
             RequestFailure::ReadsGone => {
                 return problem(StatusCode::INTERNAL_SERVER_ERROR, "reads_gone", detail);
