@@ -171,14 +171,14 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("bcrypt-cost", "COST", "Cost factor for new password hashes, 4 to 31"),
 
     // Clients.
-    applied("max-request-bytes", "BYTES", "Maximum request size, up to 10 MiB [default: 1572864]"),
+    applied("max-request-bytes", "BYTES", "Maximum request size; more than 10 MiB is lowered to that [default: 1572864]"),
     applied("max-concurrent-streams", "COUNT", "Maximum concurrent streams per connection; 0 means no limit"),
     applied("grpc-keepalive-interval", "DURATION", "Idle time before a client is pinged; 0 disables pings"),
     applied("grpc-keepalive-timeout", "DURATION", "Time to wait for a response to a ping; 0 means no limit"),
     applied("watch-progress-notify-interval", "DURATION", "Interval between progress notifications; 0 means ten minutes")
         .formerly("experimental-watch-progress-notify-interval"),
     noticed("grpc-keepalive-min-time", "clients are never disconnected for pinging too often"),
-    applied("max-txn-ops", "COUNT", "Maximum operations per transaction branch, up to 16384 [default: 128]"),
+    applied("max-txn-ops", "COUNT", "Maximum operations per transaction branch; more than 16384 is lowered to that [default: 128]"),
 
     // Storage.
     applied("quota-backend-bytes", "BYTES", "Maximum size of all keys, above which nothing can be added; 0 derives it from the volume"),

@@ -218,6 +218,14 @@ impl<'a> Translation<'a> {
         Ok(())
     }
 
+    /// Applications prescribe a large round number to mean "no limit", so that must not stop the start.
+    fn at_most(&mut self, flag: &str, wanted: usize, most: usize) -> usize {
+        if wanted > most {
+            self.warnings.push(format!("--{flag} is above the maximum of {most}, which is used instead"));
+        }
+        wanted.min(most)
+    }
+
     fn limits(&mut self) -> Result<(), CliError> {
         if self
             .parsed::<i64>("bcrypt-cost")?
@@ -234,20 +242,15 @@ impl<'a> Translation<'a> {
                 s.node.retention.quota_bytes = Some(size.0 as u64);
             });
         }
-        let above = |name, most: &dyn Display| {
-            self.given.get(name).map(|given| given.invalid(format!("the limit is {most}")))
-        };
-        let (too_many, too_large) =
-            (above("max-txn-ops", &TXN_OPS_MAX), above("max-request-bytes", &REQUEST_BYTES_MAX));
-        if let Some((count, error)) = self.parsed::<usize>("max-txn-ops")?.zip(too_many) {
-            let count = (count <= TXN_OPS_MAX).then_some(count).ok_or(error)?;
+        if let Some(count) = self.parsed::<usize>("max-txn-ops")? {
+            let count = self.at_most("max-txn-ops", count, TXN_OPS_MAX);
             self.set(Setting::TxnOpsMax, count, |s, count| s.node.rules.txn_ops_max = count);
         }
         self.builder.node.rules.hashes_compactions = true;
         self.builder.node.rules.settle_time =
             (!self.given.is("strict-reconfig-check", "false")).then_some(SETTLE_TIME);
-        if let Some((size, error)) = self.parsed::<Size>("max-request-bytes")?.zip(too_large) {
-            let size = (size.0 <= REQUEST_BYTES_MAX).then_some(size).ok_or(error)?;
+        if let Some(size) = self.parsed::<Size>("max-request-bytes")? {
+            let size = Size(self.at_most("max-request-bytes", size.0, REQUEST_BYTES_MAX));
             self.set(Setting::ValueBytesMax, size, |s, size| s.node.limits.value_bytes_max = size.0);
             let request = Size(size.0.saturating_add(AROUND_REQUEST_BYTES));
             self.set(Setting::RequestBytesMax, request, |s, size| s.node.limits.request_bytes_max = size.0);
