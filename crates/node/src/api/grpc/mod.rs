@@ -8,7 +8,7 @@ mod cluster;
 mod counters;
 mod election;
 mod gateway;
-
+mod gzip;
 mod keep_alive;
 mod keys;
 mod kv;

@@ -13,7 +13,7 @@ use tower::ServiceExt;
 
 use super::counters::{CountedCall, MethodCounters, count_requests};
 use super::methods::{METHODS, Method, MethodHandler, UNKNOWN};
-use super::{Call, CallTerms, GrpcResult, PREFIX_BYTES};
+use super::{Call, CallTerms, GrpcResult, PREFIX_BYTES, gzip};
 use crate::api::request::body::{Framing, STREAMED_BYTES_MAX, discard, receive};
 use crate::api::request::call::admit;
 use crate::api::request::operation::{Operation, RequestKind};
@@ -85,7 +85,10 @@ impl GrpcRoutes {
     }
 
     pub(in crate::api) async fn respond(&self, route: MethodRoute, request: Request<Body>) -> Response<Body> {
-        let (head, body) = request.into_parts();
+        let (head, mut body) = request.into_parts();
+        if route.operation().takes_stream && gzip::is_announced(&head.headers) {
+            body = gzip::expand_stream(body);
+        }
         let trace = trace_of(&head, route.operation(), None);
         let begun = route.begin(&self.service, trace, Instant::now());
         let admitted =
@@ -159,7 +162,13 @@ impl GrpcRoutes {
                 receive(body, Framing::Grpc, bytes_max, call.time(terms.timeout), (service, permit));
             let received = received.await.map_err(|error| terms.explain(error.into()))?;
             service.metrics.etcd_network_client_grpc_received_bytes_total.inc_by(received.bytes.len() as u64);
-            Ok::<_, Status>(received)
+            match gzip::claimed_bytes(&received.bytes) {
+                // The box keeps the future of each other call small.
+                Some(claimed) => Box::pin(call.expand_request(received, claimed, bytes_max))
+                    .await
+                    .map_err(|status| terms.explain(status)),
+                None => Ok(received),
+            }
         };
         match handler {
             MethodHandler::Keys(handler) => {

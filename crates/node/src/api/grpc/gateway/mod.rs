@@ -3,6 +3,8 @@
 //! A request becomes the gRPC call of its path, and the answer of that becomes JSON. The translation is that of Protocol
 //! Buffers ("`ProtoJSON` Format"), with fields named as in `proto/etcd`: numbers of 64 bits are strings, bytes are base64.
 
+mod large_range;
+mod lenient;
 mod websocket;
 
 use std::collections::BTreeMap;
@@ -17,10 +19,9 @@ use axum::response::IntoResponse;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
-use kuberaft_types::internal::shown_name;
 use prost::Message;
 use prost_reflect::{
-    DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
+    DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -37,7 +38,7 @@ use crate::ledger::{Holder, Resource, Share};
 use crate::service::{Permit, RouteNeed, Service};
 use crate::traffic::RequestTrace;
 
-/// A message takes several times its size while it becomes JSON.
+/// A message takes several times its size while it becomes JSON. A larger range is translated in parts.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 /// The message and its JSON.
 const TRANSLATION_COPIES: usize = 2;
@@ -123,6 +124,9 @@ impl Gateway {
             }));
         }
         let mut answers = begun?;
+        if large_range::applies_to(&mut answers).await? {
+            return Ok(as_json(large_range::translate(answers)));
+        }
         let (answer, share) =
             answers.next().await?.ok_or_else(|| Status::internal("the call returned no response"))?;
         // The status follows. Without it, the call would count as cancelled.
@@ -240,12 +244,10 @@ fn requests(json: &[u8], method: &MethodDescriptor) -> Result<Bytes, Status> {
     let text = input::text(json).map_err(|error| Status::invalid_argument(format!("the body {error}")))?;
     let json = text.as_bytes();
     parse_requests(json, method, &DeserializeOptions::new()).or_else(|_| {
-        // As in etcd, unknown fields are ignored. The library then also ignores unknown enum values, by which a misspelt
-        // compare would test another condition.
-        let messages = parse_requests(json, method, &DeserializeOptions::new().deny_unknown_fields(false))?;
-        let mut values = serde_json::Deserializer::from_slice(json).into_iter().map_while(Result::ok);
-        values.try_for_each(|value| check_enums(&value, &Kind::Message(method.input())))?;
-        Ok(messages)
+        // As in etcd, unknown fields are ignored.
+        let corrected = lenient::corrected(json, &method.input())?;
+        let options = DeserializeOptions::new().deny_unknown_fields(false);
+        parse_requests(corrected.as_deref().unwrap_or(json), method, &options)
     })
 }
 
@@ -269,26 +271,6 @@ fn parse_requests(
         put(&message.map_err(|error| Status::invalid_argument(input::explain_json(&error)))?, &mut messages)?;
     }
     Ok(messages.freeze())
-}
-
-fn check_enums(value: &Value, kind: &Kind) -> Result<(), Status> {
-    match (value, kind) {
-        (Value::Array(items), _) => items.iter().try_for_each(|item| check_enums(item, kind)),
-        (Value::Object(fields), Kind::Message(message)) => fields.iter().try_for_each(|(name, value)| {
-            let field = message.get_field_by_json_name(name).or_else(|| message.get_field_by_name(name));
-            field.map_or(Ok(()), |field| check_enums(value, &field.kind()))
-        }),
-        (Value::String(name), Kind::Enum(known)) if known.get_value_by_name(name).is_none() => {
-            let names: Vec<_> = known.values().map(|value| value.name().to_owned()).collect();
-            Err(Status::invalid_argument(format!(
-                "unknown {} \"{}\": expected {}",
-                known.name(),
-                shown_name(name),
-                names.join(", ")
-            )))
-        }
-        _ => Ok(()),
-    }
 }
 
 fn put(message: &DynamicMessage, messages: &mut BytesMut) -> Result<(), Status> {
@@ -322,15 +304,31 @@ impl Answers {
                 share.shrink_to(json.len());
                 return Ok(Some((json, share)));
             }
-            match self.body.frame().await {
-                None => return Ok(None),
-                Some(Err(error)) => return Err(Status::unavailable(error.to_string())),
-                Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => self.buffer.extend_from_slice(&data),
-                    Err(frame) => check(frame.trailers_ref().and_then(Status::from_header_map))?,
-                },
+            if !self.receive().await? {
+                return Ok(None);
             }
         }
+    }
+
+    /// Adds the next frame to the buffer. Returns false at the end.
+    async fn receive(&mut self) -> Result<bool, Status> {
+        let Some(frame) = self.body.frame().await else { return Ok(false) };
+        match frame.map_err(|error| Status::unavailable(error.to_string()))?.into_data() {
+            Ok(data) => self.buffer.extend_from_slice(&data),
+            Err(frame) => check(frame.trailers_ref().and_then(Status::from_header_map))?,
+        }
+        Ok(true)
+    }
+
+    /// Waits for the memory that so many bytes take while they become JSON.
+    async fn share_for(&mut self, length: usize) -> Result<Share, Status> {
+        let (budget, deadline) =
+            (self.service.budget(Resource::Translations), Instant::now() + TRANSLATION_TIMEOUT);
+        // Even the largest response must fit the reserve, or a single slow reader could hold it up.
+        let bytes = (TRANSLATION_COPIES * length).min(budget.bound() / 2);
+        let share = budget.acquire(self.permit.holder(), bytes, deadline).await;
+        // Not "too many requests", after which a client would repeat a write that has happened.
+        share.map_err(|error| Status::unavailable(error.detail))
     }
 
     /// The next message, once all of it has come.
@@ -344,13 +342,7 @@ impl Answers {
             return Err(Status::resource_exhausted(text));
         }
         if length > SMALL_BYTES && self.share.is_none() {
-            let (budget, deadline) =
-                (self.service.budget(Resource::Translations), Instant::now() + TRANSLATION_TIMEOUT);
-            // Even the largest response must fit the reserve, or a single slow reader could hold it up.
-            let bytes = (TRANSLATION_COPIES * length).min(budget.bound() / 2);
-            let share = budget.acquire(self.permit.holder(), bytes, deadline).await;
-            // Not "too many requests", after which a client would repeat a write that has happened.
-            self.share = Some(share.map_err(|error| Status::unavailable(error.detail))?);
+            self.share = Some(self.share_for(length).await?);
         }
         if self.buffer.len() < PREFIX_BYTES + length {
             return Ok(None);

@@ -96,12 +96,55 @@ async fn a_renewal_is_one_line() {
 }
 
 #[tokio::test]
+async fn wrapped_base64_and_enums_in_lower_case_mean_what_they_say() {
+    let server = TestServer::start().await;
+    ask(&server, "kv/put", &json!({"key": "Zm9v\n", "value": "YmFy\r\nYmFy\n"})).await;
+    let txn = json!({
+        "compare": [{"key": "Zm9v", "target": "mod", "result": "greater", "mod_revision": 1}],
+        "success": [{"request_range": {"key": "Zm9v"}}],
+    });
+    let (answer, _) = ask(&server, "kv/txn", &txn).await;
+    assert_eq!(answer["responses"][0]["response_range"]["kvs"][0]["value"], "YmFyYmFy");
+}
+
+#[tokio::test]
+async fn a_range_above_the_limit_for_a_message_is_served_whole() {
+    use base64::prelude::{BASE64_STANDARD, Engine};
+
+    let server = TestServer::start().await;
+    let key = |number: usize| BASE64_STANDARD.encode(format!("route/{number:03}"));
+    // Runs of one key, and of several.
+    let value = |number: usize| "QUJD".repeat(if number.is_multiple_of(4) { 400_000 } else { 100 });
+    for number in 0..120 {
+        ask(&server, "kv/put", &json!({"key": key(number), "value": value(number)})).await;
+    }
+    let range = json!({"key": "AA==", "range_end": "AA==", "limit": 119}).to_string();
+    let mut connection = TcpStream::connect(server.addr).await.unwrap();
+    // With this version, the body is not chunked.
+    let request = format!("POST /v3/kv/range HTTP/1.0\r\nContent-Length: {}\r\n\r\n{range}", range.len());
+    connection.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).await.unwrap();
+    let answer: Value = serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap();
+    assert_eq!(
+        (&answer["header"]["revision"], &answer["count"], &answer["more"]),
+        (&json!("121"), &json!("120"), &json!(true))
+    );
+    let rows = answer["kvs"].as_array().unwrap();
+    assert_eq!(rows.len(), 119);
+    assert!(
+        rows.iter()
+            .enumerate()
+            .all(|(number, row)| row["key"] == key(number) && row["value"] == value(number))
+    );
+}
+
+#[tokio::test]
 async fn what_would_change_the_meaning_of_a_request_is_refused() {
     let server = TestServer::start().await;
-    let misspelt =
-        r#"{"unknown": 1, "success": [{"requestTxn": {"compare": [{"key": "YQ==", "target": "mod"}]}}]}"#;
+    let misspelt = r#"{"unknown": 1, "success": [{"requestTxn": {"compare": [{"key": "YQ==", "target": "modified"}]}}]}"#;
     for (path, body, cause) in [
-        ("/v3/kv/txn", misspelt, "CompareTarget \"mod\""),
+        ("/v3/kv/txn", misspelt, "CompareTarget \"modified\""),
         ("/v3/kv/put", r#"{"key": "YQ=="} {"key": "Yg=="}"#, "only one"),
     ] {
         let reply = server.call("POST", path, &[], body.as_bytes()).await;

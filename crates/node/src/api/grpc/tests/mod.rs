@@ -1,6 +1,7 @@
 //! What the comparison with a real etcd (`tests/integration/etcd`) does not reach: locks, elections, limits, and what other
 //! programs ask for.
 
+mod gzip;
 mod isolation;
 mod streams;
 
