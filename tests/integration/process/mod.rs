@@ -70,6 +70,7 @@ mod rolled_back;
 mod scripting;
 mod settings;
 mod snapshots;
+mod stale_reads;
 mod start;
 mod stop;
 mod superseded;

@@ -115,6 +115,8 @@ fn watchers_are_told_as_soon_as_the_member_begins_to_stop() {
 #[test]
 fn a_watcher_that_can_resume_anyway_gets_no_response_that_it_did_not_ask_for() {
     let mut cluster = Cluster::start(1);
+    let compacted = write(&cluster.nodes[0], "earlier") - 1;
+    cluster.insist(&["compact", &compacted.to_string()], &[]);
     let watchers =
         vec![watcher(1, "quiet", 0, false), watcher(2, "quiet", 0, true), watcher(3, "busy", 0, false)];
     let mut responses = open(&cluster.nodes[0], watchers);

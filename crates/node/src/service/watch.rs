@@ -164,6 +164,9 @@ impl WatchOps {
         deadline: Instant,
     ) -> Result<Watch, RequestError> {
         self.check(permit, &keys, deadline).await?;
+        if after.is_none() {
+            self.local.prepare_watch(deadline).await;
+        }
         Watch::new(self.stream(permit.clone())?, keys, after)
     }
 }

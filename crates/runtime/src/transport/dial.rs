@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 use super::convert::GRPC_BYTES_MAX;
+use super::demand::CommitDemand;
 use super::link_task::{LinkExecutor, LinkTask};
 use super::log_limit::LogLimit;
 use super::outbox::Outbox;
@@ -453,9 +454,9 @@ async fn stream(target: &DialTarget, order: &mut DialOrder) -> DialError {
     let open = Open(target);
     target.context.directory.set_connected(target.id, true);
     let sent = target.sent_bytes.clone();
-    let watchers = target.context.metrics.kv_watchers.clone();
+    let (context, mut demand) = (Arc::clone(&target.context), CommitDemand::default());
     let complete = move |frame| {
-        let frame = proto::Frame { has_watchers: watchers.get() > 0, ..frame };
+        let frame = proto::Frame { has_watchers: demand.exists(&context.metrics), ..frame };
         sent.inc_by(prost::Message::encoded_len(&frame) as u64);
         frame
     };

@@ -13,6 +13,7 @@ mod bootstrap;
 mod codec;
 mod convert;
 mod deliver;
+mod demand;
 mod dial;
 mod directory;
 mod elsewhere;
@@ -61,6 +62,7 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 #[doc(hidden)]
 pub mod internal {
     pub use super::administration::ask_for_change;
+    pub use super::demand::STALE_READS_REMEMBERED;
     pub use super::directory::{directory_of, link_to, reporting_news, stream_changes};
     pub use super::elsewhere::PlaceCheck;
     pub use super::holds::{ask_about_holds, serve_holds};

@@ -244,6 +244,9 @@ impl WatchCall {
                 let keys = watched_keys(&request);
                 let checked =
                     self.api.service.watches().check(&self.api.permit, &keys, self.api.deadline()).await;
+                if checked.is_ok() && request.start_revision == 0 {
+                    self.api.service.local().prepare_watch(self.api.deadline()).await;
+                }
                 let now = self.stream.revision();
                 let begun = match checked {
                     Err(error) if request.start_revision >= 0 => Err(refusal_reason(&error)?),
@@ -429,8 +432,8 @@ impl Watcher {
     /// Whether a client that is sent away should hear that this watcher has `reached` a revision.
     fn needs_progress(&self, reached: Revision, compacted: Revision) -> bool {
         // etcd sends a response without events only on request, and a program may rely on that. So the others get one only if
-        // their watch is about to end as compacted: half of the history is the margin for compactions until they resume.
-        let is_at_risk = compacted > Revision(0) && self.known.0 < compacted.0.midpoint(reached.0);
+        // their watch would otherwise end as compacted.
+        let is_at_risk = self.known < compacted;
         // Older Go clients resume at the revision of a progress response, and would get its events twice.
         reached > self.known && (self.notes_progress || is_at_risk)
     }

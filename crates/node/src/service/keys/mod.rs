@@ -20,6 +20,7 @@ use super::charges::ChargeOps;
 use super::explain::{missing_for, quotas_of};
 use super::follow::FollowOps;
 use super::local::LocalReplica;
+use super::local::stale::latest_revision;
 use super::meters::MeterOps;
 use super::proposals::ProposalOps;
 use super::proposals::compression::{compressed, may_compress};
@@ -231,6 +232,9 @@ impl KeyOps {
         self.check_txn(txn)?;
         self.trace_txn(permit, txn);
         let _held = self.charges.hold_txn(permit, txn)?;
+        if consistency == Consistency::Stale {
+            self.local.prepare_stale_read(latest_revision(txn), deadline).await;
+        }
         let view = self
             .access
             .readable(permit, Need::Txn(txn), consistency, deadline)
@@ -321,6 +325,9 @@ impl KeyOps {
     ) -> Result<(Option<Row>, Revision), RequestError> {
         self.validate_key(&key)?;
         let keys = Keys::One(key);
+        if consistency == Consistency::Stale {
+            self.local.prepare_stale_read(at.unwrap_or(Revision(0)), deadline).await;
+        }
         // The guard makes apply wait, so nothing happens under it but sharing the row.
         let is_timeless = at.is_some_and(|at| at != Revision(0));
         let (store, key) =
@@ -343,6 +350,9 @@ impl KeyOps {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), RequestError> {
+        if consistency == Consistency::Stale {
+            self.local.prepare_stale_read(request.at, deadline).await;
+        }
         let view = {
             let is_timeless = self.following.is_timeless(request);
             let store = self.reading(permit, &request.keys, consistency, is_timeless, deadline).await?;

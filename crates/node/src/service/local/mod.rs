@@ -3,6 +3,7 @@
 pub(super) mod lifecycle;
 pub(super) mod reads;
 pub(super) mod space;
+pub(super) mod stale;
 
 use std::sync::{Arc, OnceLock};
 
@@ -47,6 +48,7 @@ pub(super) struct Milestones {
     /// Whether the node has been ready since it started.
     pub(super) has_started: watch::Sender<bool>,
     pub(super) draining: watch::Sender<bool>,
+    last_stale_read: stale::LastStaleRead,
 }
 
 /// What exists once the node has a replica.
