@@ -72,3 +72,12 @@ fn a_watch_ends_when_its_address_leads_to_a_cluster_that_was_filled_beforehand()
     let error = within(watch.next()).unwrap().unwrap_err();
     assert!(error.kind() == ErrorKind::Compacted && error.to_string().contains("another cluster"), "{error}");
 }
+
+#[test]
+fn a_session_whose_runtime_has_shut_down_says_so() {
+    let cluster = Cluster::start(1);
+    let opening = async { Store::connect(cluster.addresses()).await?.session(Duration::from_secs(2)).await };
+    let session = tokio::runtime::Runtime::new().unwrap().block_on(opening).unwrap();
+    let lost = runtime().block_on(session.lost());
+    assert!(lost.to_string().contains("runtime that opened the session has shut down"), "{lost}");
+}

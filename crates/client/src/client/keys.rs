@@ -118,7 +118,17 @@ impl ClusterClient {
 
 impl Link {
     pub(crate) async fn list(&self, listing: &Listing, cursor: Option<&str>) -> Result<KeyPage, ClientError> {
-        let target = listing.target(cursor);
+        self.list_with(listing, cursor, "").await
+    }
+
+    /// `more` is further query parameters, each after an `&`.
+    pub(crate) async fn list_with(
+        &self,
+        listing: &Listing,
+        cursor: Option<&str>,
+        more: &str,
+    ) -> Result<KeyPage, ClientError> {
+        let target = listing.target(cursor) + more;
         let get = |timeout| {
             request(
                 Method::GET,

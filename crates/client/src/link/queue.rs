@@ -83,6 +83,10 @@ impl Link {
         loop {
             let view = self.read_queue(prefix, created).await?;
             let (Some(_), Some(previous)) = (&view.own, &view.previous) else { return Ok(view) };
+            if previous.lease.is_none() {
+                let [key, queue] = [&previous.key.0, prefix].map(|bytes| String::from_utf8_lossy(bytes));
+                tracing::warn!(%key, %queue, "a key without a lease is in the way of a lock, which uses all keys below its name");
+            }
             changed(&mut Feed::start(self, WatchedKeys::one(&previous.key.0), Some(view.revision))).await?;
         }
     }

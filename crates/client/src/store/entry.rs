@@ -45,7 +45,7 @@ impl Entry {
 pub struct Snapshot {
     /// A watch [`since`](super::WatchRequest::since) this revision continues the snapshot.
     pub revision: Revision,
-    /// In the order of their keys.
+    /// In the order of their keys, or the reverse if that was asked for.
     pub entries: Vec<Entry>,
 }
 

@@ -27,6 +27,7 @@ mod entry;
 mod error;
 mod lock;
 mod queue_keys;
+mod range;
 mod session;
 mod status;
 mod txn;
@@ -41,6 +42,7 @@ pub use self::cache::{Cache, Observer};
 pub use self::entry::{Change, Entry, Event, Snapshot};
 pub use self::error::{Error, ErrorKind};
 pub use self::lock::LockGuard;
+pub use self::range::RangeRequest;
 pub use self::session::Session;
 pub use self::status::Status;
 pub use self::txn::{

@@ -43,11 +43,22 @@ struct LeaseState {
     epoch: u64,
     /// Why the lease is gone for good.
     end: Option<Error>,
+    /// The task that renews the lease was dropped.
+    is_abandoned: bool,
 }
 
 /// What is known of a session's lease. It does not keep the session alive.
 #[derive(Clone, Debug)]
 pub(super) struct Standing(watch::Sender<LeaseState>);
+
+/// Lives as long as the task that renews a lease. If that goes before the lease has ended, its runtime has shut down.
+struct Renewer(Standing);
+
+impl Drop for Renewer {
+    fn drop(&mut self) {
+        self.0.0.send_modify(|state| state.is_abandoned = true);
+    }
+}
 
 impl Store {
     /// Grants a lease and keeps it alive. If this process dies, the lease expires after `ttl`, which is rounded up to whole
@@ -56,13 +67,19 @@ impl Store {
         let seconds = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
         // A repeated grant leaves a lease without keys behind, which expires by itself.
         let held = self.link.grant(RequestKind::Read, seconds).await?;
-        let standing =
-            Standing(watch::Sender::new(LeaseState { valid_until: held.valid_until, epoch: 0, end: None }));
+        let standing = Standing(watch::Sender::new(LeaseState {
+            valid_until: held.valid_until,
+            epoch: 0,
+            end: None,
+            is_abandoned: false,
+        }));
         let contact = ContactSender::default();
         let (status, link, kept) = (Status(contact.0.subscribe()), self.link.clone(), standing.clone());
         let queue_keys = QueueKeys::new(held.entry.lease);
         let sweeping = Box::pin(queue_keys.clone().sweep(self.clone()));
+        let renewer = Renewer(standing.clone());
         tokio::spawn(async move {
+            let _renewer = renewer;
             tokio::select! {
                 biased;
                 _ = kept.ended() => {}
@@ -210,6 +227,11 @@ impl Session {
         }
         let end = self.standing().0.borrow().end.clone();
         end.unwrap_or_else(|| {
+            if self.standing().0.borrow().is_abandoned {
+                let why =
+                    "the lease was not renewed: the Tokio runtime that opened the session has shut down";
+                return Error::new(ErrorKind::LeaseLost, why);
+            }
             let cause = self.0.status.0.borrow().outage.clone();
             Error::of_read(cause.unwrap_or_else(|| ClientError::Timeout { sent: true }.into()))
                 .leading_to(ErrorKind::LeaseLost, "the lease was not renewed in time")

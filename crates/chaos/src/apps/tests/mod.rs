@@ -3,6 +3,7 @@
 mod connections;
 mod forgotten;
 mod planted;
+mod ranges;
 mod scripted;
 mod world;
 

@@ -18,7 +18,7 @@ use super::query::{Parameters, parse_idempotency_key};
 use super::txn::entry;
 use super::{Call, HttpResult, Problem};
 use crate::client::wire::{DeletedReport, KeyPage, X_REVISION};
-use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Txn};
+use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Sort, SortBy, Txn};
 use crate::service::{Permit, RequestError, Service, Time};
 use crate::types::{Consistency, Revision};
 
@@ -30,17 +30,31 @@ pub(super) const PAGE_KEYS_MAX: u64 = 10_000;
 const PAGE_BYTES: usize = 1 << 20;
 /// The type of an answer with a JSON object on each line.
 const LINES: &str = "application/x-ndjson";
+const LIST_PARAMETERS: [&str; 11] = [
+    "prefix",
+    "limit",
+    "cursor",
+    "keys_only",
+    "count_only",
+    "revision",
+    "consistency",
+    "timeout",
+    "start",
+    "end",
+    "descending",
+];
 
 /// `GET /v1/kv?prefix=P`: a page of keys, or all of them on a line each if the client accepts that.
 pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
-    let known =
-        ["prefix", "limit", "cursor", "keys_only", "count_only", "revision", "consistency", "timeout"];
-    let parameters = Parameters::parse(request.uri().query(), &known)?;
+    let parameters = Parameters::parse(request.uri().query(), &LIST_PARAMETERS)?;
     let time = call.time(parameters.timeout);
     let are_lines = accepts_lines(request.headers());
     let selection = Selection {
         permit: call.permit.clone(),
         prefix: parameters.prefix.unwrap_or_default(),
+        start: parameters.start.unwrap_or_default(),
+        end: parameters.end,
+        is_descending: parameters.is_descending,
         keys_only: parameters.keys_only,
         count_only: parameters.count_only,
     };
@@ -107,6 +121,10 @@ struct Selection {
     /// Each page is checked again.
     permit: Permit,
     prefix: Bytes,
+    /// The lowest key, and the first one above the range.
+    start: Bytes,
+    end: Option<Bytes>,
+    is_descending: bool,
     keys_only: bool,
     count_only: bool,
 }
@@ -122,6 +140,25 @@ struct FoundPage {
 }
 
 impl Selection {
+    /// The keys that are left behind `cursor`.
+    fn keys_after(&self, cursor: &Cursor) -> Keys {
+        let whole = Keys::prefix(&self.prefix);
+        let mut from = whole.first().max(&self.start).clone();
+        let mut ends: Vec<Bytes> = self.end.iter().cloned().collect();
+        if let Keys::Range { to, .. } = whole {
+            ends.push(to);
+        }
+        match &cursor.last_key {
+            last if last.is_empty() => {}
+            last if self.is_descending => ends.push(last.clone()),
+            last => from = from.max([&last[..], &[0]].concat().into()),
+        }
+        match ends.into_iter().min() {
+            Some(to) => Keys::Range { to: to.max(from.clone()), from },
+            None => Keys::From(from),
+        }
+    }
+
     /// The page that begins at `from`: as many keys as there is room for, and at most `limit`.
     async fn read(
         &self,
@@ -135,7 +172,8 @@ impl Selection {
             at: from.revision,
             limit: limit.clamp(1, PAGE_KEYS_MAX),
             count_only: self.count_only,
-            ..RangeRequest::new(from.keys(&self.prefix))
+            sort: self.is_descending.then_some(Sort { by: SortBy::Key, descending: true }),
+            ..RangeRequest::new(self.keys_after(from))
         };
         let (RangeResult { mut rows, count, more }, now) =
             service.keys().range(&self.permit, &wanted, consistency, deadline).await?;
@@ -226,18 +264,6 @@ impl Cursor {
         cursor
             .filter(|cursor| cursor.revision > Revision(0) && cursor.last_key.starts_with(prefix))
             .ok_or_else(|| Problem::bad_request("`cursor` does not belong to a listing of this prefix"))
-    }
-
-    /// The keys with the prefix behind the last one.
-    fn keys(&self, prefix: &[u8]) -> Keys {
-        if self.last_key.is_empty() {
-            return Keys::prefix(prefix);
-        }
-        let from = Bytes::from([&self.last_key[..], &[0]].concat());
-        match Keys::prefix(prefix) {
-            Keys::Range { to, .. } => Keys::Range { from, to },
-            Keys::One(_) | Keys::From(_) => Keys::From(from),
-        }
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) struct Parameters {
     pub(super) timeout: Option<Duration>,
     pub(super) expected: Option<LogIndex>,
     pub(super) prefix: Option<Bytes>,
+    pub(super) start: Option<Bytes>,
+    pub(super) end: Option<Bytes>,
     pub(super) cursor: Option<String>,
     pub(super) limit: Option<u64>,
     pub(super) depth: Option<u64>,
@@ -45,6 +47,7 @@ pub(super) struct Parameters {
     pub(super) ttl_seconds: Option<u64>,
     pub(super) keys_only: bool,
     pub(super) count_only: bool,
+    pub(super) is_descending: bool,
     pub(super) is_history: bool,
     pub(super) only_empty: bool,
     pub(super) only_deletes: bool,
@@ -68,10 +71,16 @@ impl Parameters {
                 return Err(Problem::bad_request(format!("duplicate query parameter `{name}`")));
             }
             seen |= 1 << place;
-            if let "key" | "prefix" = known[place] {
+            let as_bytes = match known[place] {
+                "key" => Some(&mut parameters.key),
+                "prefix" => Some(&mut parameters.prefix),
+                "start" => Some(&mut parameters.start),
+                "end" => Some(&mut parameters.end),
+                _ => None,
+            };
+            if let Some(parameter) = as_bytes {
                 // Keys may be any bytes.
-                let bytes = Some(decode(value.as_bytes(), true)?.into_owned().into());
-                *(if name == "key" { &mut parameters.key } else { &mut parameters.prefix }) = bytes;
+                *parameter = Some(decode(value.as_bytes(), true)?.into_owned().into());
                 continue;
             }
             let value = decode_text(value)?;
@@ -107,6 +116,7 @@ impl Parameters {
                 "time" => parameters.time = Some(parse_time(&value)?),
                 "keys_only" => parameters.keys_only = parse_flag("keys_only", &value)?,
                 "count_only" => parameters.count_only = parse_flag("count_only", &value)?,
+                "descending" => parameters.is_descending = parse_flag("descending", &value)?,
                 "dry_run" => parameters.is_dry_run = parse_flag("dry_run", &value)?,
                 "encoding" => parameters.is_encoding_2 = parse_encoding(&value)?,
                 "timeout" => parameters.timeout = Some(parse_timeout(&value)?),
