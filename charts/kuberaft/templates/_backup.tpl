@@ -111,7 +111,7 @@ spec:
 {{/* The CronJobs whose stuck runs the leader deletes, as a JSON list. The Role of chart 0.1.2 does not allow that; see _role.tpl. */}}
 {{- define "kuberaft.backup.watchedCronJobs" -}}
 {{- $names := list }}
-{{- if and .Values.backup.enabled (ne (toString .Values.backup.deleteStuckJobs) "false") (not (include "kuberaft.role.keptLabels" .)) }}
+{{- if and .Values.backup.enabled (ne (toString .Values.backup.deleteStuckJobs) "false") (not (include "kuberaft.role.hasOldRules" .)) }}
 {{- $names = list (include "kuberaft.backup" .) (and .Values.backup.check.schedule (include "kuberaft.backup.check" .)) }}
 {{- end }}
 {{- compact $names | toJson }}

@@ -5,6 +5,7 @@ administrator of a namespace can roll back to 0.1.2 only while both objects are 
 
 The upgrade from 0.1.2 therefore leaves them alone, since today's members work with either group. The first upgrade that finds the
 rollout finished ends the transition, and so does one whose values change the Role or its binding anyway.
+The same goes for chart 0.1.3 with an older program, whose Role has both groups.
 */}}
 
 {{/* "true" if the values ask for a program that publishes Events only in events.k8s.io. */}}
@@ -16,12 +17,21 @@ rollout finished ends the transition, and so does one whose values change the Ro
 {{- define "kuberaft.role.keptLabels" -}}
 {{- $live := include "kuberaft.live.statefulSet" . | fromJson }}
 {{- $kept := "" }}
-{{- if eq (include "kuberaft.live.chartVersion" .) "0.1.2" }}
+{{- $version := include "kuberaft.live.chartVersion" . }}
+{{- $image := toString (include "kuberaft.live.template" . | fromJson).image }}
+{{- if or (eq $version "0.1.2") (and (eq $version "0.1.3") (regexMatch `:v?0\.1\.[0-2]$` $image)) }}
 {{- $kept = pick $live.metadata.labels "helm.sh/chart" "app.kubernetes.io/version" | toJson }}
 {{- else if or (gt (int ($live.status).replicas) (int ($live.status).updatedReplicas)) (include "kuberaft.role.hasOldProgram" .) }}
 {{- $kept = include "kuberaft.live.annotation" (list . "role-labels") }}
 {{- end }}
 {{- if and $kept (not (include "kuberaft.role.changes" .)) }}{{ $kept }}{{ end }}
+{{- end }}
+
+{{/* "true" while the Role is that of chart 0.1.2. Flux appends a hash to the version. */}}
+{{- define "kuberaft.role.hasOldRules" -}}
+{{- with include "kuberaft.role.keptLabels" . }}
+{{- if regexMatch `-0\.1\.2(_.*)?$` (get (fromJson .) "helm.sh/chart") }}true{{ end }}
+{{- end }}
 {{- end }}
 
 {{/* Not empty if the values change the members' Role or its binding, as far as that shows without reading them. */}}

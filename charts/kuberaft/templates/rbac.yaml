@@ -73,10 +73,10 @@ rules:
     resources: [jobs]
     verbs: [get, delete]
   {{- end }}
-  {{- if include "kuberaft.role.keptLabels" . }}
+  {{- if include "kuberaft.role.hasOldRules" . }}
   - apiGroups: [events.k8s.io]
   {{- else }}
-  - apiGroups: [""{{ if include "kuberaft.role.hasOldProgram" . }}, events.k8s.io{{ end }}]
+  - apiGroups: [""{{ if or (include "kuberaft.role.hasOldProgram" .) (include "kuberaft.role.keptLabels" .) }}, events.k8s.io{{ end }}]
   {{- end }}
     resources: [events]
     verbs: [create, patch]

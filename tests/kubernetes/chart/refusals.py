@@ -123,7 +123,7 @@ def main():
             check_missing_account(Release(helm, kubectl, f"{name}-account"))
             secured = "--set=auth.tokenReview=true,tls.enabled=true,tls.selfSigned.enabled=true"
             check_old_pods_keep_what_they_need(Release(helm, kubectl, f"{name}-kept", secured))
-            print(f"ok: {name} refuses {len(REFUSED) + 4} changes unless told otherwise, and keeps what old pods need", flush=True)
+            print(f"ok: {name} refuses {len(REFUSED) + 4} changes by default, and keeps what old pods need", flush=True)
 
 
 if __name__ == "__main__":

@@ -122,10 +122,15 @@ def accepted(recording: Recording, run: Run) -> list[Outcome]:
     return [outcome for _, outcome in recording[run.use, run.helm] if outcome.is_accepted]
 
 
+def promised_steps(run: Run, recordings: dict[str, Recording]) -> list[str]:
+    return USES[run.use][:max(len(accepted(recording, run)) for recording in recordings.values())]
+
+
 def possible_runs(use: str, recordings: dict[str, Recording]) -> list[Run]:
     """Leaves out the origins that cannot set the use's scene, and all but today's if there is none to set."""
     scene = USES[use].index(THEN)
     runs = [Run(use, helm, origin) for helm in HELMS for origin in [TODAY, *recordings]]
+    runs = [run for run in runs if len(promised_steps(run, recordings)) > scene + 1]
     return [run for run in runs if run.origin == TODAY or 0 < scene <= len(accepted(recordings[run.origin], run))]
 
 
@@ -169,16 +174,16 @@ def replay(stage: Stage, arguments: argparse.Namespace) -> None:
         possible = possible_runs(use, recordings)
         if use in EXCUSED and not any(map(is_excused, possible)):
             problems.append(f"{use}: its excuse applies to no origin")
-        runs += sample(possible) if arguments.sample else possible
+        runs += sample(possible) if arguments.sample and possible else possible
     if not runs:
         raise Failed(f"no use matches '{arguments.only}'")
 
     def check(run: Run) -> str | None:
-        length = max(len(accepted(recording, run)) for recording in recordings.values())
-        found = difference(run, perform(stage, helms[run.helm], USES[run.use][:length], charts, run.origin), recordings)
+        steps = promised_steps(run, recordings)
+        found = difference(run, perform(stage, helms[run.helm], steps, charts, run.origin), recordings)
         if is_excused(run) and not found:
             return "its excuse is not needed"
-        return None if not found or (is_excused(run) and found[0] == length - 1) else found[1]
+        return None if not found or (is_excused(run) and found[0] == len(steps) - 1) else found[1]
 
     for run, problem in zip(runs, in_parallel(check, runs), strict=True):
         if problem:

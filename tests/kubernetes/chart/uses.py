@@ -182,13 +182,17 @@ EXCUSES = [
     # No form serves both releases, so that of 0.1.3 stays. The upgrade notes name these.
     Excuse("0.1.2 hides its claims from Helm in hooks, so they are missing with --no-hooks. As ordinary objects, they can "
            "neither shrink in a rollback, nor return to the release in one.",
-           {"a rollback after the claims have grown": (), "backups are added, and the rollback is undone": (),
+           {"a rollback after the claims have grown": ("today", "0.1.3"), "backups are added, and the rollback is undone": (),
             "a rollback with backups is undone": ("0.1.2",)}),
     Excuse("A Role covers Events in one group. The role `admin` can grant only the core one, so installs use that.",
            {"a deployer without core Events": ()}),
-    Excuse("Only a RoleBinding shows whether 0.1.3 has changed to an account of the user. Without reading it, a rollback to "
-           "that revision would fail. The same plan failed with 0.1.3.",
-           {"a plan with an account of the user": ("0.1.3",)}),
+    Excuse("The StatefulSet of 0.1.3 does not record what its revision has, so the upgrade from it must read other objects. "
+           "These steps failed with 0.1.3 too, and work from the next upgrade on.",
+           {"a plan with an account of the user": ("0.1.3",), "a plan to end token reviews": ("0.1.3",),
+            "a plan without the right to read pods": ("0.1.3",)}),
+    Excuse("Nor does it record whether a claim's manifest states a class, which Helm 3 then tries to remove. Stating it on a "
+           "guess would break the rollback instead. This step failed with 0.1.3 too.",
+           {"the class of the backups is forgotten": ("0.1.3",)}),
     # The price of a repair. The upgrade notes name these too.
     Excuse("A revision that has turned backups off must keep their claim, or its own rollback fails. So it cannot be reached "
            "by a rollback from a revision that never had the claim.",
