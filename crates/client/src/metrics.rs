@@ -149,7 +149,6 @@ metrics! {
     kv_compact_revision: IntGauge = "kuberaft_kv_compact_revision", "Oldest revision that can still be read; 0 before the first compaction";
     kv_leases: IntGauge = "kuberaft_kv_leases", "Active leases";
     kv_watchers: IntGauge = "kuberaft_kv_watchers", "Active client watches";
-    kv_stale_reads_total: IntCounter = "kuberaft_kv_stale_reads_total", "Reads of keys that were asked for as stale or serializable";
     auth_enabled: IntGauge = "kuberaft_auth_enabled", "1 while authentication is enabled";
     auth_refusals_total: IntCounterVec = "kuberaft_auth_refusals_total", "Requests denied by access control, by reason", ["reason"];
     auth_declaration_failing: IntGauge = "kuberaft_auth_declaration_failing", "1 while this node is the leader and cannot apply the access declaration";

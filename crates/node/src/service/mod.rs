@@ -125,6 +125,12 @@ pub mod internal {
         service
     }
 
+    /// Returns where the service notes its stale reads.
+    #[must_use]
+    pub fn stale_readers(service: &super::Service) -> kuberaft_runtime::internal::StaleReaders {
+        service.local().state.stale_readers.clone()
+    }
+
     /// Has calls of etcd's API wait until `LocalReplica::complete_start`, and trusts no state from before the start, as etcd does.
     pub fn wait_until_ready(rules: &mut super::RuleSettings) {
         rules.waits_until_ready = true;

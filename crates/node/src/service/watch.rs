@@ -155,6 +155,13 @@ impl WatchOps {
         checked
     }
 
+    /// Comes before a watch that begins at the present revision. Without watchers, a follower may not know that yet.
+    pub(crate) async fn prepare_from_now(&self, deadline: Instant) {
+        if self.state.get().is_some_and(|watchers| watchers.state().hub.is_empty()) {
+            Box::pin(self.local.catch_up_briefly(deadline)).await;
+        }
+    }
+
     /// Watches keys, from behind the revision `after` on or, without it, from now on.
     pub(crate) async fn watch(
         &self,
@@ -165,7 +172,7 @@ impl WatchOps {
     ) -> Result<Watch, RequestError> {
         self.check(permit, &keys, deadline).await?;
         if after.is_none() {
-            self.local.prepare_watch(deadline).await;
+            self.prepare_from_now(deadline).await;
         }
         Watch::new(self.stream(permit.clone())?, keys, after)
     }

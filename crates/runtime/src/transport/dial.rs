@@ -13,7 +13,6 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 use super::convert::GRPC_BYTES_MAX;
-use super::demand::CommitDemand;
 use super::link_task::{LinkExecutor, LinkTask};
 use super::log_limit::LogLimit;
 use super::outbox::Outbox;
@@ -454,9 +453,10 @@ async fn stream(target: &DialTarget, order: &mut DialOrder) -> DialError {
     let open = Open(target);
     target.context.directory.set_connected(target.id, true);
     let sent = target.sent_bytes.clone();
-    let (context, mut demand) = (Arc::clone(&target.context), CommitDemand::default());
+    let watchers = target.context.metrics.kv_watchers.clone();
+    let stale_readers = target.context.directory.6.clone();
     let complete = move |frame| {
-        let frame = proto::Frame { has_watchers: demand.exists(&context.metrics), ..frame };
+        let frame = proto::Frame { has_watchers: watchers.get() > 0 || stale_readers.exist(), ..frame };
         sent.inc_by(prost::Message::encoded_len(&frame) as u64);
         frame
     };

@@ -11,6 +11,7 @@ use super::proto;
 use crate::driver::internal::PeerNews;
 use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
 use crate::membership::internal::MemberSilence;
+use crate::stale_readers::StaleReaders;
 use crate::types::{FeatureLevel, NodeId};
 
 /// Names longer than this are not kept, nor more nodes than `NODES_MAX`: peers may be wrong, not costly.
@@ -43,6 +44,7 @@ pub struct PeerDirectory(
     pub(super) Option<OnNews>,
     Arc<Mutex<BTreeMap<NodeId, MemberSilence>>>,
     Arc<watch::Sender<()>>,
+    pub(super) StaleReaders,
 );
 
 impl PeerDirectory {
@@ -150,7 +152,22 @@ pub fn link_to(directory: &PeerDirectory, id: NodeId) -> PeerLink {
 /// A directory that advertises this node's `urls`, and records those of the others there.
 #[must_use]
 pub fn directory_of(urls: MemberUrls) -> PeerDirectory {
-    PeerDirectory(Arc::default(), Arc::default(), urls, None, Arc::default(), Arc::default())
+    PeerDirectory(
+        Arc::default(),
+        Arc::default(),
+        urls,
+        None,
+        Arc::default(),
+        Arc::default(),
+        StaleReaders::default(),
+    )
+}
+
+/// Has the streams of `directory` tell their peers while this member has such `readers`.
+#[must_use]
+pub fn announcing(mut directory: PeerDirectory, readers: StaleReaders) -> PeerDirectory {
+    directory.6 = readers;
+    directory
 }
 
 /// Returns what changes whenever a stream to a peer opens or closes, or brings a bulletin.

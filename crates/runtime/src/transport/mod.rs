@@ -13,7 +13,6 @@ mod bootstrap;
 mod codec;
 mod convert;
 mod deliver;
-mod demand;
 mod dial;
 mod directory;
 mod elsewhere;
@@ -62,8 +61,7 @@ pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 #[doc(hidden)]
 pub mod internal {
     pub use super::administration::ask_for_change;
-    pub use super::demand::STALE_READS_REMEMBERED;
-    pub use super::directory::{directory_of, link_to, reporting_news, stream_changes};
+    pub use super::directory::{announcing, directory_of, link_to, reporting_news, stream_changes};
     pub use super::elsewhere::PlaceCheck;
     pub use super::holds::{ask_about_holds, serve_holds};
     pub use super::peers::{heard_bulletins, post_bulletin};

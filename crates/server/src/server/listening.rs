@@ -16,10 +16,10 @@ use crate::api::http::internal::{PortAccess, serve_port};
 use crate::config::{NodeSettings, Setting};
 use crate::logging::Lines;
 use crate::metrics::Metrics;
-use crate::service::internal::with_urls;
+use crate::service::internal::{stale_readers, with_urls};
 use crate::service::{MemberAddress, MemberLookup, Service};
 use crate::supervision::Tasks;
-use crate::transport::internal::{MemberUrls, directory_of};
+use crate::transport::internal::{MemberUrls, announcing, directory_of};
 use crate::transport::{PeerDirectory, PeerInfo};
 
 /// Longest wait for the audit log's file when the node stops.
@@ -91,6 +91,7 @@ impl Listening {
             .with_auth(config.access.auth.clone(), access::audit_log(&config.access, &metrics)?);
         let (service, settings) =
             (Arc::new(with_urls(service, urls)), clients::http_settings(&config, connections));
+        let directory = announcing(directory, stale_readers(&service));
         let streams = clients::connection_settings(config.connections);
         service.watch_threads(process.threads.clone());
         let http_stop = watch::Sender::new(false);

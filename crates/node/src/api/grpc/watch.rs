@@ -245,7 +245,7 @@ impl WatchCall {
                 let checked =
                     self.api.service.watches().check(&self.api.permit, &keys, self.api.deadline()).await;
                 if checked.is_ok() && request.start_revision == 0 {
-                    self.api.service.local().prepare_watch(self.api.deadline()).await;
+                    self.api.service.watches().prepare_from_now(self.api.deadline()).await;
                 }
                 let now = self.stream.revision();
                 let begun = match checked {

@@ -48,7 +48,7 @@ pub(super) struct Milestones {
     /// Whether the node has been ready since it started.
     pub(super) has_started: watch::Sender<bool>,
     pub(super) draining: watch::Sender<bool>,
-    last_stale_read: stale::LastStaleRead,
+    pub(super) stale_readers: kuberaft_runtime::internal::StaleReaders,
 }
 
 /// What exists once the node has a replica.
