@@ -45,7 +45,7 @@ def row(page: str, beginning: str) -> list[str]:
 
 
 def conclusive(ratio: str, name: str, page: str) -> str:
-    """Returns a ratio without its range. The README has no room for ranges, so it may only show figures on which all rounds agree."""
+    """Returns a ratio without its range. The README has no room for ranges, so all rounds must agree on its figures."""
     if not re.match(r"[\d.]+ \(", ratio):
         sys.exit(f'docs/measured/{page} has "{ratio}" for "{name}", and the README may show nothing inconclusive: '
                  "measure again, or choose another figure")
