@@ -154,7 +154,7 @@ impl HttpRoutes {
         let ageing_token = ageing_token(&call, &head.headers);
         let request = Request::from_parts(head, body);
         let line = service.audit().begin_route(&call.permit, operation.need);
-        let mut result = match handler {
+        let result = match handler {
             RouteHandler::Now(handler) => handler(self, &call, &request),
             RouteHandler::Later(handler) => handler(self, &call, request).await,
             RouteHandler::Gateway => unreachable!("a port has the gateway's rows only if it has a gateway"),
@@ -162,13 +162,17 @@ impl HttpRoutes {
         if let Some(line) = line {
             line.end_route(result.as_ref().err().map(|problem| &*problem.detail));
         }
-        if let (Some(login), Ok(response)) = (ageing_token, &mut result) {
-            Box::pin(add_successor(&call, login, response)).await;
+        let mut response = match result {
+            Ok(response) if call.terms.requires_leader && operation.kind == RequestKind::Events => {
+                response.map(|events| while_led(events, Arc::clone(service)))
+            }
+            result => result.into_response(),
+        };
+        // Also with an error, because a client may do nothing but poll a key that is missing.
+        if let Some(login) = ageing_token {
+            Box::pin(add_successor(&call, login, &mut response)).await;
         }
-        if call.terms.requires_leader && operation.kind == RequestKind::Events {
-            return Ok(result?.map(|events| while_led(events, Arc::clone(service))));
-        }
-        result
+        Ok(response)
     }
 }
 
