@@ -273,7 +273,7 @@ pub struct Frame {
     /// JSON, at most 32 KiB, and advisory: see crates/core/src/bulletin. Empty in most frames.
     #[prost(bytes = "bytes", tag = "4")]
     pub bulletin: ::prost::bytes::Bytes,
-    /// The sender's clients watch keys, so its leader should tell it of each commit at once. Advisory.
+    /// The sender's clients watch keys or make stale reads, so its leader should tell it of each commit at once. Advisory.
     #[prost(bool, tag = "5")]
     pub has_watchers: bool,
 }
