@@ -96,7 +96,7 @@ func TestHostileMessages(t *testing.T) {
 		{"129 operations", txn, listsOfPods(129), codes.InvalidArgument, "too many operations"},
 		{"a million operations", txn, prefixed(2e6, bytes.Repeat([]byte{0x12, 0}, 1e6)),
 			codes.InvalidArgument, "too many operations"},
-		{"compressed", put, []byte{1, 0, 0, 0, 0}, codes.Unimplemented, "compressed"},
+		{"compressed", put, []byte{1, 0, 0, 0, 0}, codes.Unimplemented, "gzip"},
 		{"unknown method", kvService + "Nothing", prefixed(0, nil), codes.Unimplemented, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
