@@ -132,8 +132,14 @@ fn a_data_directory_is_imported_only_if_its_database_has_all_that_its_log_has() 
     let import = ["import-etcd", "etcd", "--name=1", "--data-dir", data.to_str().unwrap()];
     let run_and_put = |key: &str| {
         // Its database gets a write only when etcd stops in order.
-        let flags = ["--unsafe-no-fsync=false", "--backend-batch-interval=1h"];
+        let log = folder.path().join(format!("{key}.log"));
+        let to_log = format!("--log-outputs={}", log.display());
+        let flags = ["--unsafe-no-fsync=false", "--backend-batch-interval=1h", "--log-level=info", &to_log];
         let etcd = start_etcd_with(&server, &folder, (&client, &peer), &flags);
+        // It serves clients a moment earlier, and SIGTERM would then end it at once.
+        until("etcd handles signals", || {
+            fs::read_to_string(&log).ok()?.contains("notifying init daemon").then_some(())
+        });
         let mut kv = until("etcd listens", || {
             runtime().block_on(KvClient::connect(format!("http://{}", client.address()))).ok()
         });
