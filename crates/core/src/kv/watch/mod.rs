@@ -28,6 +28,11 @@ const QUEUE_CHANGES_MAX: usize = 4_096;
 const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// The same for all watchers together: compaction may have dropped the rows, so that only the queues hold them.
 const ALL_QUEUES_BYTES_MAX: usize = 256 << 20;
+/// What a change counts for at least, in both limits. Its place in a queue takes memory even if its key and value are tiny.
+/// All queues together thus hold a million changes, in about 32 MiB.
+const CHANGE_BYTES_MIN: usize = QUEUE_BYTES_MAX / QUEUE_CHANGES_MAX;
+/// Places that an empty queue keeps, so that a watcher with single changes does not allocate for each.
+const QUEUE_PLACES_KEPT: usize = 4;
 /// Changes of the history that one delivery examines at most, so that others wait only briefly.
 const EXAMINED_MAX: usize = 4_096;
 
@@ -161,7 +166,7 @@ impl WatchHub {
         // A watcher without a queue needs only to be woken once. Taking it out of the index meanwhile pays off for many changes.
         let (is_large, mut behind) = (changes.len() > QUEUE_CHANGES_MAX, Vec::new());
         for change in changes {
-            let (bytes, behind_before) = (change_bytes(change), behind.len());
+            let (bytes, behind_before) = (queued_bytes(change), behind.len());
             for id in self.interest.of(change.row().key()) {
                 let Some(watcher) = self.watchers.get_mut(&id) else { continue };
                 if change.row().mod_revision() < watcher.next {
@@ -227,7 +232,7 @@ impl WatchHub {
             return watcher.catch_up(rules, kept.unwrap_or(now), revision, bytes_max);
         };
         let mut changes = Vec::new();
-        let mut bytes = 0;
+        let (mut bytes, mut released_bytes) = (0, 0);
         while let Some(change) = queue.front() {
             let at = change.row().mod_revision();
             let last = changes.last().map(|last: &RowChange| last.row().mod_revision());
@@ -235,10 +240,15 @@ impl WatchHub {
                 break;
             }
             bytes += change_bytes(change);
+            released_bytes += queued_bytes(change);
             changes.extend(queue.pop_front());
         }
-        watcher.queued_bytes -= bytes;
-        self.queued_bytes -= bytes;
+        // Nothing counts unused places, so each watcher would otherwise keep the memory of its largest burst.
+        if queue.len() < queue.capacity() / 2 {
+            queue.shrink_to(QUEUE_PLACES_KEPT);
+        }
+        watcher.queued_bytes -= released_bytes;
+        self.queued_bytes -= released_bytes;
         let through = rules.bookmark(queue.front().map(|change| change.row().mod_revision()), revision);
         watcher.next = through.next();
         Ok(Delivery { changes, through, more: through < revision })
@@ -249,9 +259,7 @@ impl Watcher {
     /// Adds a change to the queue, if there is one. False if the queue has no room.
     fn push(&mut self, change: &RowChange, bytes: usize) -> bool {
         let Some(queue) = &mut self.queue else { return true };
-        if queue.len() >= QUEUE_CHANGES_MAX
-            || self.queued_bytes + bytes > QUEUE_BYTES_MAX && !queue.is_empty()
-        {
+        if self.queued_bytes + bytes > QUEUE_BYTES_MAX && !queue.is_empty() {
             return false;
         }
         queue.push_back(change.clone());
@@ -311,6 +319,11 @@ impl Watcher {
         self.queue = (through == revision).then(VecDeque::new);
         Ok(Delivery { changes, through, more: through < revision })
     }
+}
+
+/// What a change counts for in the limits of the queues.
+fn queued_bytes(change: &RowChange) -> usize {
+    change_bytes(change).max(CHANGE_BYTES_MIN)
 }
 
 fn change_bytes(change: &RowChange) -> usize {

@@ -344,3 +344,35 @@ mod compacted {
         assert_eq!(watched.drain(id), Err(RevisionError::Compacted));
     }
 }
+
+fn queue_memory_bytes(hub: &WatchHub) -> usize {
+    let places = hub.watchers.values().flat_map(|watcher| &watcher.queue).map(VecDeque::capacity);
+    places.sum::<usize>() * size_of::<RowChange>()
+}
+
+#[test]
+fn many_watchers_of_tiny_changes_take_bounded_memory_and_miss_nothing() {
+    let mut watched = Watched::default();
+    let ids: Vec<_> = (0..1_000).map(|_| watched.hub.watch(prefix("a"), None)).collect();
+    (0..QUEUE_CHANGES_MAX).for_each(|_| watched.put("a", 1));
+    watched.publish();
+    let bytes = queue_memory_bytes(&watched.hub);
+    assert!(bytes <= 32 << 20, "the queues take {bytes} bytes");
+    for id in ids {
+        assert_eq!(watched.take(id, usize::MAX).unwrap().changes.len(), QUEUE_CHANGES_MAX);
+    }
+    assert_eq!(watched.hub.queued_bytes, 0);
+}
+
+#[test]
+fn a_watcher_returns_the_memory_of_a_burst() {
+    let mut watched = Watched::default();
+    let id = watched.hub.watch(prefix("a"), None);
+    (0..1_000).for_each(|_| watched.put("a", 1));
+    watched.publish();
+    assert!(watched.take(id, 3_600).unwrap().more);
+    assert!(queue_memory_bytes(&watched.hub) <= 200 * size_of::<RowChange>());
+    assert!(!watched.take(id, usize::MAX).unwrap().more);
+    assert!(queue_memory_bytes(&watched.hub) <= 64);
+    assert_eq!(watched.hub.queued_bytes, 0);
+}
