@@ -154,6 +154,8 @@ class Trial:
 
     def leave_behind(self) -> None:
         """Writes until the running members have dropped the entries that a stopped one needs next."""
+        # The stopped member's last entry may end a segment, and the loss of that segment would take nothing that it lacks.
+        self.write({"missed/first": b"value"})
         newest = [member.files(damage.SEGMENTS)[-1] for member in self.running()]
 
         def is_trimmed() -> bool:
