@@ -8,6 +8,7 @@ import pytest
 
 from .cluster import Failed, names, pod_name
 from .environment import PodCut
+from .precedence import pods_first
 from .rows import expect, percentile, spread
 
 GRACEFUL_P99_MAX_S = 0.1
@@ -92,17 +93,18 @@ def test_many_deletions(test):
     order = random.Random(1)
     order.shuffle(kinds)
     found = {}
-    for at, kind in enumerate(kinds):
-        leader, followers = test.cluster.leader(), test.cluster.followers()
-        victims = {"follower": [order.choice(followers)], "two": [leader, order.choice(followers)], "all": names(3)}
-        if kind == "nothing":
-            done = undisturbed(test)
-        else:
-            done = delete(test, kind.replace(" ", "-"), victims.get(kind, [leader]), force=kind == "forced leader")
-        found.setdefault(kind, []).append(done)
-        print(f"  {at + 1:3}/{len(kinds)} {kind:16} {done}", flush=True)
+    with pods_first(test.cluster) as favoured_nodes:
+        for at, kind in enumerate(kinds):
+            leader, followers = test.cluster.leader(), test.cluster.followers()
+            victims = {"follower": [order.choice(followers)], "two": [leader, order.choice(followers)], "all": names(3)}
+            if kind == "nothing":
+                done = undisturbed(test)
+            else:
+                done = delete(test, kind.replace(" ", "-"), victims.get(kind, [leader]), force=kind == "forced leader")
+            found.setdefault(kind, []).append(done)
+            print(f"  {at + 1:3}/{len(kinds)} {kind:16} {done}", flush=True)
     deleted = sum(len(rounds) * {"two": 2, "all": 3, "nothing": 0}.get(kind, 1) for kind, rounds in found.items())
-    told = [f"{deleted} pods deleted"]
+    told = [f"{deleted} pods deleted; the pods of {favoured_nodes} nodes had the CPU first"]
     for kind, rounds in found.items():
         gaps, by_service = ([getattr(done, of) for done in rounds] for of in ("gap_s", "service_gap_s"))
         whole = [done.whole_s for done in rounds if done.whole_s is not None]
