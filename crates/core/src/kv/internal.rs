@@ -66,6 +66,12 @@ pub fn watched_keys(hub: &WatchHub, id: WatcherId) -> Option<&Keys> {
     hub.keys_of(id)
 }
 
+/// Whether a watcher reads from the history. Only there is the size of a delivery unbounded, because a revision is not split.
+#[must_use]
+pub fn is_watcher_behind(hub: &WatchHub, id: WatcherId) -> bool {
+    hub.is_behind(id)
+}
+
 /// Changes a [`Store`]. Each method is documented at the store's private method of the same name, and appends the records of
 /// what it changed to `changes`.
 pub trait StateMachine {

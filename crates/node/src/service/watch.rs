@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::access::AccessOps;
 use super::audit::{AuditLevel, AuditOps, Subject};
@@ -18,7 +18,9 @@ use super::{Permit, RequestError};
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
 use crate::kv::access::{Need, Principal};
-use crate::kv::internal::{CompactedHistory, keep_compacted, lost_rights, release_compacted, watched_keys};
+use crate::kv::internal::{
+    CompactedHistory, is_watcher_behind, keep_compacted, lost_rights, release_compacted, watched_keys,
+};
 use crate::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId};
 use crate::ledger::{Budget, Resource, Share};
 use crate::metrics::{IntGauge, Metered, Metrics, MutexMeter};
@@ -29,6 +31,11 @@ use crate::types::{self, Revision};
 const DELIVERY_BYTES: usize = 128 << 10;
 /// After this many looks into the history, a stream lets other tasks run.
 const LOOKS_MAX: usize = 64;
+/// A delivery of more changes than this has a very large revision, such as the deletion of a prefix.
+const LARGE_DELIVERY_CHANGES: usize = 8_192;
+/// After a large delivery, the watchers that are behind wait this long for each of its changes, which is enough to encode it.
+/// Otherwise all watchers of that revision would encode it at once, and every request would queue behind them.
+const PAUSE_PER_CHANGE: Duration = Duration::from_micros(1);
 /// What a watcher takes in addition to its keys, in the maps of the hub, of its stream and of its call.
 const WATCHER_BYTES: usize = 512;
 
@@ -56,6 +63,14 @@ struct State {
     streams: BTreeMap<WatcherId, (Arc<ReadyWatchers>, usize)>,
     /// The users and roles against which all watchers were last checked, or woken to be.
     access: Arc<View>,
+    /// The end of the pause after the last large delivery.
+    paused_until: Option<Instant>,
+}
+
+/// Why a watcher cannot take its next delivery yet.
+enum Wait {
+    Snapshot,
+    Pause(Instant),
 }
 
 /// The watchers of a stream that have something to take.
@@ -183,7 +198,7 @@ impl Watchers {
     pub(super) fn follow(replica: &Handle, metrics: &Metrics, memory: Budget) -> Arc<Self> {
         let (meter, count) = (MutexMeter::new(metrics, "watch_hub"), metrics.kv_watchers.clone());
         let hub = WatchHub::new(&Store::at(replica.summary().revision));
-        let state = State { hub, streams: BTreeMap::new(), access: replica.access() };
+        let state = State { hub, streams: BTreeMap::new(), access: replica.access(), paused_until: None };
         let watchers = Arc::new(Self {
             state: Mutex::new(state),
             meter,
@@ -272,16 +287,26 @@ impl Watchers {
         now
     }
 
-    /// What a watcher of `stream` has to deliver next. `None` while a snapshot loads.
-    fn take(&self, id: WatcherId, stream: &WatchStream) -> Option<Result<Delivery, RequestError>> {
+    /// What a watcher of `stream` has to deliver next.
+    fn take(&self, id: WatcherId, stream: &WatchStream) -> Result<Result<Delivery, RequestError>, Wait> {
         let mut state = self.state();
+        state.paused_until.take_if(|end| *end <= Instant::now());
+        if let Some(end) = state.paused_until.filter(|_| is_watcher_behind(&state.hub, id)) {
+            return Err(Wait::Pause(end));
+        }
         // The hub is locked already: nothing that this view lacks can be published to it.
-        let view = stream.replica.store()?.view();
+        let view = stream.replica.store().ok_or(Wait::Snapshot)?.view();
         // After the view was taken, so that no compaction of it is missing.
         self.collect_compacted(&mut state.hub);
         let checked =
             stream.permit.judge(&view, stream.is_auth_required, |who| state.hub.authorize(id, &view, who));
-        Some(checked.and_then(|()| Ok(state.hub.take(id, &view, DELIVERY_BYTES)?)))
+        let delivery = checked.and_then(|()| Ok(state.hub.take(id, &view, DELIVERY_BYTES)?));
+        let changes = delivery.as_ref().map_or(0, |delivery| delivery.changes.len());
+        if changes > LARGE_DELIVERY_CHANGES {
+            let pause = PAUSE_PER_CHANGE * u32::try_from(changes).unwrap_or(u32::MAX);
+            state.paused_until = Some(Instant::now() + pause);
+        }
+        Ok(delivery)
     }
 
     fn state(&self) -> Metered<'_, MutexGuard<'_, State>> {
@@ -291,7 +316,7 @@ impl Watchers {
 
 impl State {
     fn publish(&mut self, replica: &Handle) {
-        let Self { hub, streams, access } = self;
+        let Self { hub, streams, access, .. } = self;
         let before = std::mem::replace(access, replica.access());
         // A watcher that lost its permission ends now, and not with its next change.
         if let Some(has_lost) = lost_rights(&before, access) {
@@ -398,11 +423,21 @@ impl WatchStream {
             if let Some(id) = self.ready.take(self.last) {
                 self.last = Some(id);
                 self.looks += 1;
-                let Some(delivery) = self.watchers.take(id, self) else {
-                    self.ready.add(id);
-                    tokio::select! {
-                        () = self.replica.loaded() => continue,
-                        _ = self.draining.wait_for(|draining| *draining) => return None,
+                let delivery = match self.watchers.take(id, self) {
+                    Ok(delivery) => delivery,
+                    Err(wait) => {
+                        self.ready.add(id);
+                        let waited = async {
+                            match wait {
+                                Wait::Snapshot => self.replica.loaded().await,
+                                // Boxed, so that an idle stream does not have the memory of a timer.
+                                Wait::Pause(end) => Box::pin(sleep_until(end)).await,
+                            }
+                        };
+                        tokio::select! {
+                            () = waited => continue,
+                            _ = self.draining.wait_for(|draining| *draining) => return None,
+                        }
                     }
                 };
                 if let Ok(delivery) = &delivery {

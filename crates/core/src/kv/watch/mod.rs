@@ -101,6 +101,10 @@ impl WatchHub {
         self.watchers.get(&id).map(|watcher| &watcher.keys)
     }
 
+    pub(super) fn is_behind(&self, id: WatcherId) -> bool {
+        self.watchers.get(&id).is_some_and(|watcher| watcher.queue.is_none())
+    }
+
     /// Number of watchers.
     #[must_use]
     pub fn len(&self) -> usize {
