@@ -37,6 +37,8 @@ REDIRECTS = {
     "docs/measured/costly.md": "docs/guarantees.md",
     "docs/measured/disk.md": "docs/disk.md",
     "docs/measured/follow.md": "docs/live-migration.md",
+    "docs/measured/growth.md": "docs/sizing.md",
+    "docs/measured/kwok.md": "docs/performance.md",
     "docs/measured/pods.md": "docs/disk.md",
     "docs/measured/profile.md": "docs/performance.md",
     "docs/measured/repair.md": "docs/repair.md",
