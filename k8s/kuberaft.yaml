@@ -10,9 +10,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -50,9 +50,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
 spec:
   # One at a time at every size, so that scaling needs no other number.
   maxUnavailable: 1
@@ -72,9 +72,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
 ---
 # Source: kuberaft/templates/peer-secret.yaml
 # Filled once, by the first member. Rendered without data, so that no upgrade changes what is in it. A release that is
@@ -88,9 +88,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
     app.kubernetes.io/component: peer-secret
 ---
 # Source: kuberaft/templates/latch.yaml
@@ -104,9 +104,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
     app.kubernetes.io/component: latch
 ---
 # Source: kuberaft/templates/rbac.yaml
@@ -118,9 +118,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -190,9 +190,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -212,9 +212,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
     app.kubernetes.io/component: peers
   annotations:
     # For an upgrade that has to create the StatefulSet again.
@@ -241,9 +241,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
     app.kubernetes.io/component: client
 spec:
   type: ClusterIP
@@ -269,9 +269,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
     app.kubernetes.io/component: leader
 spec:
   selector:
@@ -292,9 +292,9 @@ metadata:
   labels:
     app.kubernetes.io/name: kuberaft
     app.kubernetes.io/instance: "kv"
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: kuberaft-0.1.4
+    helm.sh/chart: kuberaft-0.2.0
     app.kubernetes.io/component: member
   annotations:
     kuberaft.io/chart-replica-count: "3"
@@ -331,7 +331,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: kuberaft
-          image: ghcr.io/kuberaft/kuberaft:0.1.4
+          image: ghcr.io/kuberaft/kuberaft:0.2.0
           imagePullPolicy: IfNotPresent
           args: [serve]
           # A first process loses SIGTERM while it is being loaded. This takes as long as that, unlike a sleep of whole seconds.

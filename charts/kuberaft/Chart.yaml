@@ -2,8 +2,8 @@ apiVersion: v2
 name: kuberaft
 description: A Raft-replicated key-value store that runs itself on Kubernetes
 type: application
-version: 0.1.4
-appVersion: 0.1.4
+version: 0.2.0
+appVersion: 0.2.0
 kubeVersion: ">=1.30.0-0"
 home: https://github.com/kuberaft/kuberaft
 icon: https://raw.githubusercontent.com/kuberaft/kuberaft/main/charts/kuberaft/icon.svg
@@ -21,7 +21,7 @@ annotations:
   artifacthub.io/containsSecurityUpdates: "true"
   artifacthub.io/images: |
     - name: kuberaft
-      image: ghcr.io/kuberaft/kuberaft:0.1.4
+      image: ghcr.io/kuberaft/kuberaft:0.2.0
   artifacthub.io/links: |
     - name: Kubernetes guide
       url: https://github.com/kuberaft/kuberaft/blob/main/docs/kubernetes.md

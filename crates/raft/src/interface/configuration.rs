@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::{FeatureLevel, LogIndex, NodeId, Session};
 
 /// The highest feature level that this program understands.
-pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(11);
+pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(12);
 
 /// Most members that a cluster may have, learners included.
 pub const MEMBERS_MAX: usize = 9;

@@ -11,7 +11,7 @@ use crate::service::RequestError;
 use crate::types::{FeatureLevel, LogIndex};
 
 /// The feature level of the previous release.
-const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel(10);
+const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel(11);
 
 impl MemberOps {
     /// Returns the replica's status and, once this node has the cluster's state, whether a rollback is possible.
