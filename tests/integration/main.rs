@@ -13,6 +13,5 @@ mod events;
 mod harness;
 mod parity;
 mod process;
-mod released;
 mod skipping;
 mod tidy;
