@@ -14,6 +14,7 @@ use super::moment::{ChosenState, MomentFlags, SourceFlags, entries};
 use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, listing, print, terminal};
+use crate::client::internal::GENERATED_KEY_PREFIX;
 use crate::client::wire::{KeyEntry, Text};
 use crate::client::{ClientError, GetResult, Listing};
 use crate::types::{Condition, IdempotencyKey, LeaseId, Revision};
@@ -149,7 +150,7 @@ impl IfRevision {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct Once {
-    /// Make the write safe to retry: a repeat with this key has no effect while the cluster remembers it, for up to ten minutes [default: random]
+    /// Make the write safe to retry: a repeat with this key within ten minutes has no effect [default: random]
     #[arg(long, value_name = "KEY", value_parser = parse_idempotency_key)]
     idempotency_key: Option<IdempotencyKey>,
 }
@@ -166,7 +167,8 @@ pub(super) fn random_idempotency_key() -> Result<IdempotencyKey, CliError> {
     let mut random = [0; 16];
     getrandom::fill(&mut random)
         .map_err(|error| CliError::Failed(format!("cannot generate an idempotency key: {error}")))?;
-    Ok(IdempotencyKey::new(format!("{:032x}", u128::from_le_bytes(random))).expect("32 digits"))
+    Ok(IdempotencyKey::new(format!("{GENERATED_KEY_PREFIX}{:032x}", u128::from_le_bytes(random)))
+        .expect("37 characters"))
 }
 
 fn parse_idempotency_key(text: &str) -> Result<IdempotencyKey, String> {

@@ -223,9 +223,13 @@ fn code_of(refusal: AccessError) -> ErrorCode {
         | AccessError::NoPassword => ErrorCode::Unauthenticated,
         AccessError::PermissionDenied | AccessError::UnknownUser => ErrorCode::Forbidden,
         AccessError::NotEnabledYet => ErrorCode::NoQuorum,
-        AccessError::OverQuota | AccessError::TooManyLeases => ErrorCode::NoSpace,
-        // Both tell the client that it may send the write again.
-        AccessError::TooManyOutcomes | AccessError::Garbled => ErrorCode::Overloaded,
+        AccessError::OverQuota | AccessError::TooManyLeases | AccessError::TooManyLogouts => {
+            ErrorCode::NoSpace
+        }
+        // These tell the client that it may send the write again.
+        AccessError::TooManyOutcomes | AccessError::TooManyPinned | AccessError::Garbled => {
+            ErrorCode::Overloaded
+        }
         AccessError::OutcomeTooLarge => ErrorCode::TooLarge,
         _ => ErrorCode::Invalid,
     }
@@ -235,9 +239,7 @@ impl From<AccessError> for RequestError {
     fn from(refusal: AccessError) -> Self {
         let error = Self::new(code_of(refusal), refusal.to_string());
         // Waiting does not lift a tenant's quota.
-        let retry_after = error
-            .retry_after
-            .filter(|_| !matches!(refusal, AccessError::OverQuota | AccessError::TooManyLeases));
+        let retry_after = error.retry_after.filter(|_| code_of(refusal) != ErrorCode::NoSpace);
         Self { failure: RequestFailure::Denied(refusal), retry_after, ..error }
     }
 }

@@ -130,13 +130,13 @@ async def grants(crowd: Crowd) -> None:
 
 
 # Each outcome counts as 0.9 MB, so these are more than all users together may keep.
-@load("outcomes", HTTP, until=(80, ("ok",)), slow=(H2C,))
+@load("outcomes", HTTP, until=(80, ("ok", "429")), slow=(H2C,))
 async def nested(crowd: Crowd) -> None:
     request = post("/v1/txn", {"then": [{"txn": {"then": [{"txn": {"then": [{"txn": {}}] * 16}}] * 16}}] * 17})
     await crowd.repeat(2, lambda: request.having({"idempotency-key": unique()}))
 
 
-@load("outcomes", HTTP, until=(101_000, ("ok",)), is_long=True)
+@load("outcomes", HTTP, until=(101_000, ("ok", "429")), is_long=True)
 async def many(crowd: Crowd) -> None:
     await crowd.repeat(64, lambda: crowd.api.put(KEY, b"v").having({"idempotency-key": unique()}))
 

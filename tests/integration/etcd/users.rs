@@ -202,6 +202,41 @@ fn etcd(folder: &Folder, flags: &[&str]) -> Option<(Process, [Port; 2], Gateway)
     Some((process, ports, gateway))
 }
 
+/// Who has granted each lease. In etcd, anybody may use one that has no keys.
+#[derive(Default)]
+struct Grantors {
+    is_enabled: bool,
+    by_lease: BTreeMap<u64, &'static str>,
+}
+
+impl Grantors {
+    fn note(&mut self, user: &'static str, path: &str, request: &Value, response: &Value) {
+        match path {
+            _ if response.get("code").is_some() => {}
+            "auth/enable" | "auth/disable" => self.is_enabled = path == "auth/enable",
+            "lease/grant" if self.is_enabled => {
+                self.by_lease.insert(request["ID"].as_u64().unwrap(), user);
+            }
+            "lease/revoke" => self.by_lease.retain(|id, _| request["ID"] != *id),
+            _ => {}
+        }
+    }
+
+    fn is_about_reserved_lease(&self, etcd: &mut Gateway, user: &str, path: &str, request: &Value) -> bool {
+        let is_named = |id: u64| match path {
+            "lease/leases" => true,
+            "lease/revoke" | "lease/keepalive" => request["ID"] == id,
+            _ => request.to_string().contains(&format!("\"lease\":{id}")),
+        };
+        let mut has_no_keys = |id: u64| {
+            let found = etcd.call(user, "lease/timetolive", &json!({"ID": id, "keys": true}));
+            found.get("code").is_none() && found.get("keys").is_none()
+        };
+        let mut foreign = self.by_lease.iter().filter(|(_, grantor)| **grantor != user);
+        self.is_enabled && user != "root" && foreign.any(|(id, _)| is_named(*id) && has_no_keys(*id))
+    }
+}
+
 /// Returns how often each call had each outcome.
 fn compare(
     ours: &mut Gateway,
@@ -210,10 +245,15 @@ fn compare(
     seed: u64,
 ) -> BTreeMap<(&'static str, String), u64> {
     let (mut generator, mut outcomes) = (Calls(Random(seed)), BTreeMap::new());
+    let mut grantors = Grantors::default();
     for number in 1..=calls {
         let (user, path, request) = generator.next();
+        if grantors.is_about_reserved_lease(theirs, user, path, &request) {
+            continue;
+        }
         let (our, their) = (ours.call(user, path, &request), theirs.call(user, path, &request));
         assert_eq!(our, their, "call {number} of seed {seed}, by {user}: {path} {request}");
+        grantors.note(user, path, &request, &their);
         *outcomes.entry((path, their["message"].as_str().unwrap_or("ok").to_owned())).or_default() += 1;
     }
     outcomes

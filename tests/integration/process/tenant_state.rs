@@ -90,9 +90,12 @@ fn a_users_leases_are_limited_and_stay_its_own_through_a_crash_and_both_kinds_of
         );
         must(node, "PUT /v1/kv/k", &basic("ann"), "v");
         assert_eq!(must(node, "GET /v1/auth", &basic("bob"), "")["usage"]["leases"], 168);
-        let shown = ["root", "bob", "ann"]
-            .map(|to| must(node, "GET /v1/leases", &basic(to), "")["leases"][0]["user"].take());
-        assert_eq!(shown, [json!("bob"), json!("bob"), Value::Null]);
+        let shown =
+            ["root", "bob", "ann"].map(|to| must(node, "GET /v1/leases", &basic(to), "")["leases"].take());
+        assert_eq!(
+            [&shown[0][0]["user"], &shown[1][0]["user"], &shown[2]],
+            [&json!("bob"), &json!("bob"), &json!([])]
+        );
         assert!(
             String::from_utf8(cluster.command(&["lease", "list", ROOT]).stdout)
                 .unwrap()
@@ -141,8 +144,13 @@ fn outcomes_are_charged_to_their_user_also_after_a_restart() {
     assert!(status == 413 && why.contains("1048576 bytes"), "{why}");
     assert_eq!(call(node, "GET /v1/kv/k", &basic("ann"), "").0, 200, "nothing was applied");
     let large = nested(&json!({"txn": {}}), 17);
-    for key in 0..45 {
+    for key in 0..35 {
         must(node, "POST /v1/txn", &once("bob", key), &large);
+    }
+    let (status, why) = call(node, "POST /v1/txn", &once("bob", 35), &large);
+    assert!(status == 429 && why.contains(r#"user \"bob\" holds"#), "{why}");
+    for key in 36..50 {
+        must(node, "POST /v1/txn", &(once("bob", key) + &bound(node)), &large);
     }
     let usage = must(node, "GET /v1/auth", &basic("bob"), "")["usage"].take();
     assert!((40_000_000..42_000_000).contains(&usage["outcome_bytes"].as_u64().unwrap()), "{usage}");
@@ -150,6 +158,107 @@ fn outcomes_are_charged_to_their_user_also_after_a_restart() {
     cluster.start_all();
     assert_eq!(must(&cluster.nodes[0], "GET /v1/auth", &basic("bob"), "")["usage"], usage);
     assert_eq!(must(&cluster.nodes[0], "PUT /v1/kv/k", &once("ann", 0), "v"), first);
+}
+
+/// The header that lets a new write's outcome be evicted.
+fn bound(node: &Node) -> String {
+    format!("X-Kuberaft-Applied: {}\r\n", node.status().unwrap().applied_index)
+}
+
+#[test]
+fn a_repeat_after_a_flood_of_keyed_writes_does_not_replace_a_newer_value() {
+    let cluster = start(1, &[]);
+    let node = &cluster.nodes[0];
+    let lease = must(node, "POST /v1/leases", "", GRANT)["lease"].take();
+    let revoke = format!("DELETE /v1/leases/{}", lease.as_str().unwrap());
+    let write = || {
+        let by_cli = cluster.command(&["put", "by-cli", "old", "--idempotency-key=run-1"]);
+        assert!(by_cli.status.success(), "{by_cli:?}");
+        let by_http = must(node, "PUT /v1/kv/by-http", "Idempotency-Key: run-2\r\n", "old");
+        (by_cli.stdout, by_http, must(node, &revoke, "Idempotency-Key: run-3\r\n", ""))
+    };
+    let first = write();
+    for key in ["by-cli", "by-http"] {
+        must(node, &format!("PUT /v1/kv/{key}"), "", "new");
+    }
+
+    let nest = |op: Value| json!({"txn": {"then": vec![op; 17]}});
+    let large = json!({"then": [{"delete": {"key": "k"}}, nest(nest(nest(json!({"txn": {}}))))]}).to_string();
+    let flood = |key: usize, bound: &str| {
+        call(node, "POST /v1/txn", &format!("Idempotency-Key: {key}\r\n{bound}"), &large)
+    };
+    let (status, why) = (0..70).map(|key| flood(key, "")).find(|(status, _)| *status != 200).unwrap();
+    assert!(status == 429 && why.contains("X-Kuberaft-Applied"), "{why}");
+    assert!((100..115).all(|key| flood(key, &bound(node)).0 == 200));
+
+    assert_eq!(write(), first);
+    for key in ["by-cli", "by-http"] {
+        assert_eq!(call(node, &format!("GET /v1/kv/{key}"), "", ""), (200, "new".into()));
+    }
+    // Less than one large outcome is free. The CLI's own keys do not count against that.
+    assert!(cluster.command(&["put", "other", "v"]).status.success());
+    assert_eq!(call(node, "PUT /v1/log-level", "Idempotency-Key: run-4\r\n", "info").0, 400);
+}
+
+#[test]
+fn a_tenant_cannot_end_or_take_over_anothers_lease_without_keys() {
+    let cluster = start(1, &[]);
+    let node = &cluster.nodes[0];
+    add_users(node);
+    let lease = must(node, "POST /v1/leases", &basic("ann"), GRANT)["lease"].take();
+    let lease = lease.as_str().unwrap();
+    let uses = [
+        format!("POST /v1/leases/{lease}/keepalive"),
+        format!("PUT /v1/kv/k?lease={lease}"),
+        format!("DELETE /v1/leases/{lease}"),
+    ];
+    for what in &uses {
+        let (status, why) = call(node, what, &basic("bob"), "");
+        assert!(status == 403 && why.contains("is another user's"), "{what}: {why}");
+    }
+    for what in &uses {
+        must(node, what, &basic("ann"), "");
+    }
+}
+
+#[test]
+fn a_logout_ends_one_login_at_every_member_and_through_restarts() {
+    let folder = Folder::new();
+    let key = folder.path().join("key");
+    fs::write(&key, SECRET).unwrap();
+    for kind in ["simple".to_owned(), format!("jwt,sign-method=HS256,priv-key={}", key.display())] {
+        let mut cluster = start(3, &[&format!("--auth-token={kind}")]);
+        add_users(&cluster.nodes[0]);
+        let [ended, kept] = [(); 2].map(|()| {
+            let login =
+                must(&cluster.nodes[0], "POST /v1/auth/login", "", r#"{"name":"ann","password":"sesame"}"#);
+            format!("Authorization: Bearer {}\r\n", login["token"].as_str().unwrap())
+        });
+        for node in &cluster.nodes {
+            must(node, "PUT /v1/kv/k", &ended, "v");
+        }
+        assert_eq!(call(&cluster.nodes[1], "POST /v1/auth/logout", &basic("ann"), "").0, 400);
+        must(&cluster.nodes[1], "POST /v1/auth/logout", &ended, "");
+        let check = |cluster: &Cluster| {
+            for (node, what) in cluster
+                .nodes
+                .iter()
+                .flat_map(|node| ["GET /v1/kv/k", "PUT /v1/kv/k"].map(|what| (node, what)))
+            {
+                assert_eq!(
+                    [&ended, &kept].map(|token| call(node, what, token, "").0),
+                    [401, 200],
+                    "{kind}: {what}"
+                );
+            }
+        };
+        check(&cluster);
+        for node in &mut cluster.nodes {
+            node.stop();
+        }
+        cluster.start_all();
+        check(&cluster);
+    }
 }
 
 /// A JWT for `ann`, as any cluster with the same key would issue at this auth revision.

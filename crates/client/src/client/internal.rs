@@ -31,6 +31,9 @@ pub const X_CLUSTER: HeaderName = HeaderName::from_static("x-kuberaft-cluster");
 pub const X_CONTINUES: HeaderName = HeaderName::from_static("x-kuberaft-continues");
 /// A log index that the member has applied. A write with an idempotency key sends back one from before its first attempt.
 pub const X_APPLIED: HeaderName = HeaderName::from_static("x-kuberaft-applied");
+/// Begins the idempotency keys that a client makes up for one call. Only those go with [`X_APPLIED`]: a caller's own key may come
+/// again from another process, which does not know the first attempt's index, so the cluster must keep its outcome.
+pub const GENERATED_KEY_PREFIX: &str = "auto~";
 /// In a request, it asks for a successor of an ageing login token. The response has that.
 pub const X_TOKEN: HeaderName = HeaderName::from_static("x-kuberaft-token");
 /// The code of a write that was refused because of its [`X_APPLIED`].

@@ -13,6 +13,7 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Response, StatusCode};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use super::doubts::is_generated;
 use super::policy::{Attempt, HEDGED_BYTES_MAX, Probe, RequestKind, Retries, Retry, has_code};
 use super::visit::{Channel, Visit, readiness_request};
 use super::{Link, refusal};
@@ -129,7 +130,7 @@ impl Call<'_> {
         loop {
             let (channel, mut request) = self.prepare(visit, &mut attempt).await?;
             *was_sent = true;
-            let key = request.headers().get(IDEMPOTENCY_KEY).cloned();
+            let key = request.headers().get(IDEMPOTENCY_KEY).filter(|key| is_generated(key)).cloned();
             let Some(key) = key.filter(|_| self.link.settings.policy.rules.bounds_writes()) else {
                 return self.exchange(visit, channel, request, attempt).await;
             };

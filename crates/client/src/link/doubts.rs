@@ -1,4 +1,4 @@
-//! Keeps a write with an idempotency key from being applied again after the cluster has forgotten its outcome.
+//! Keeps a write with a generated idempotency key from being applied again after the cluster has forgotten its outcome.
 //!
 //! Every attempt carries a *bound*: a log index that was applied before the write was first sent. The cluster refuses the attempt
 //! if it may have evicted an outcome since. The first attempt needs one too, because a member that hangs may read it last.
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::locked;
 use super::policy::{REPEAT_MAX, is_result};
-use crate::client::internal::X_APPLIED;
+use crate::client::internal::{GENERATED_KEY_PREFIX, X_APPLIED};
 use crate::client::{ClientError, WriteOutcome};
 
 /// Fewer doubts than this are not worth checking for their age.
@@ -28,6 +28,11 @@ const REFUSALS_MAX: u32 = 3;
 /// No outcome is as old as this bound. So after an eviction, and until the outcomes that caused it expire, an attempt with it
 /// gets the outcome of an earlier one or is refused. That is for longer than a write is repeated.
 const BOUND_THAT_ONLY_ASKS: u64 = 0;
+
+/// Returns whether the header has a key that this program has made up. The header has it in quotes.
+pub(super) fn is_generated(key: &HeaderValue) -> bool {
+    key.as_bytes().strip_prefix(b"\"").is_some_and(|key| key.starts_with(GENERATED_KEY_PREFIX.as_bytes()))
+}
 
 /// The writes that may have been applied without a response, by their idempotency keys. A caller may repeat one in a later call.
 #[derive(Debug, Default)]

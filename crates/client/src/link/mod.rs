@@ -37,6 +37,7 @@ use self::renewal::RecentLeases;
 use self::silence::SilentEndpoints;
 use self::token::TokenTurns;
 use self::visit::{Channel, Visit};
+use crate::client::internal::GENERATED_KEY_PREFIX;
 use crate::client::{ClientError, Credentials, Problem};
 use crate::tls::Connector;
 use crate::types::IdempotencyKey;
@@ -141,7 +142,8 @@ impl Link {
             u128::from_le_bytes(bytes)
         });
         let count = self.family.writes.fetch_add(1, Ordering::Relaxed);
-        IdempotencyKey::new(format!("{name:x}-{count:08x}")).expect("at most 41 characters")
+        IdempotencyKey::new(format!("{GENERATED_KEY_PREFIX}{name:x}-{count:08x}"))
+            .expect("at most 46 characters")
     }
 
     fn address(&self, visit: &Visit) -> &str {

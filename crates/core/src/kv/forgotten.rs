@@ -1,10 +1,10 @@
 //! Refuses a write whose earlier attempt may have been applied and forgotten. It needs feature level 11.
 //!
-//! Outcomes are evicted early when their room runs out, and a retry that finds none looks like a new write. So a client sends a
-//! *bound* with every attempt: a log index that was applied before the first one. The write is applied only if no outcome after
-//! that index can have been evicted.
+//! A retry that finds no outcome looks like a new write. So a client that lets its outcomes be evicted sends a *bound* with every
+//! attempt: a log index that was applied before the first one. The write is applied only if no outcome after that index can have
+//! been evicted.
 //!
-//! Evictions leave no mark, so that is told from what remains. They take the oldest outcome of a user or of all, and so:
+//! Evictions leave no mark, so that is told from the evictable outcomes that remain. They take the oldest of a user or of all, and so:
 //!
 //! - If one at or before the bound is still there, none after it is gone.
 //! - An eviction leaves at least a *floor* of later outcomes, which expire no sooner than the evicted one would have.
@@ -17,7 +17,7 @@ use bytes::{BufMut, Bytes};
 use kuberaft_types::internal::{self as framing, BOUNDED, PREFIX_BYTES};
 
 use super::access::Principal;
-use super::limits::{OUTCOMES_BYTES_FLOOR, USER_OUTCOMES_BYTES_FLOOR};
+use super::limits::{USER_OUTCOMES_BYTES_FLOOR, evictable_bytes_floor};
 use super::outcomes::OutcomeScope;
 use super::{Command, Store, Submission, Work};
 use crate::types::{FeatureLevel, LogIndex, LogTime};
@@ -54,9 +54,9 @@ pub(super) fn without_prefixes(data: &Bytes) -> Bytes {
 }
 
 /// Returns whether the write at `at` has no outcome, and may have had one after `bound`. It must not be applied then.
-#[must_use]
-pub fn may_be_forgotten(
+pub(super) fn may_be_forgotten(
     store: &Store,
+    level: FeatureLevel,
     at: LogIndex,
     time: LogTime,
     submission: &Submission,
@@ -71,11 +71,12 @@ pub fn may_be_forgotten(
     if outcomes.get(key.as_bytes(), time.max(outcomes.last_time())).is_some() {
         return false;
     }
+    let outcomes = &outcomes.evictable;
     // Such an index is of another cluster's log.
     let bound = if bound < at { bound } else { LogIndex(0) };
     let scope = OutcomeScope::of_key(key.as_bytes());
     let is_witness = |oldest: Option<LogIndex>| oldest.is_some_and(|oldest| oldest <= bound);
-    let by_all = outcomes.charged() >= OUTCOMES_BYTES_FLOOR && !is_witness(outcomes.first());
+    let by_all = outcomes.charged() >= evictable_bytes_floor(level) && !is_witness(outcomes.first());
     // Without authentication, nobody has a share.
     let by_user = store.access().is_enabled() && outcomes.charged_to(scope) >= USER_OUTCOMES_BYTES_FLOOR;
     (by_all || by_user) && !is_witness(outcomes.first_of(scope))

@@ -10,10 +10,11 @@ use super::access::{AccessError, Principal, User};
 use super::forgotten::BOUND_LEVEL;
 use super::limits::{
     HOLDINGS_LEVEL, INHERITED_BYTES_KEPT, INHERITED_BYTES_MIN, OUTCOME_BYTES_MAX, OUTCOME_BYTES_MIN,
-    OUTCOMES_BYTES_MAX, TENANT_OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_FLOOR, USER_OUTCOMES_BYTES_MIN,
-    tenant_leases_max, user_share,
+    OUTCOMES_BYTES_MAX, PINNED_BYTES_MAX, TENANT_OUTCOMES_BYTES_MAX, TENANT_PINNED_BYTES_MAX,
+    USER_OUTCOMES_BYTES_FLOOR, USER_OUTCOMES_BYTES_MIN, evictable_bytes_floor, tenant_leases_max, user_share,
 };
-use super::outcomes::{OutcomeScope, charge_max, charge_of};
+use super::outcomes::tables::{OutcomeKind, OutcomeTables, PINNED_LEVEL};
+use super::outcomes::{OutcomeScope, Outcomes, charge_max, charge_of};
 use super::record::{LeaseOwner, OwnerRecord};
 use super::{Action, Lease, Remembered, StateRecord, Store, View};
 use crate::types::{FeatureLevel, LogIndex, LogTime};
@@ -58,7 +59,13 @@ pub fn leases_of_user(view: &View, user: &Arc<str>) -> Holding {
 /// Returns the bytes of a user's outcomes. Expired ones count until the next outcome is added.
 #[must_use]
 pub fn outcomes_of_user(view: &View, user: &str) -> Holding {
-    view.outcomes_of(OutcomeScope::of_user(user))
+    view.outcomes.share_of(OutcomeScope::of_user(user))
+}
+
+/// Returns the same for the outcomes of its writes without a bound.
+#[must_use]
+pub fn pinned_of_user(view: &View, user: &str) -> Holding {
+    view.outcomes.pinned_share_of(OutcomeScope::of_user(user))
 }
 
 /// Returns whether the next few small writes, up to `time`, record at most a few evictions. With authentication, one write can
@@ -67,9 +74,11 @@ pub fn outcomes_of_user(view: &View, user: &str) -> Holding {
 pub fn evicts_few(view: &View, time: LogTime) -> bool {
     const FEW: usize = 64;
     let outcomes = &view.outcomes;
+    let now = time.max(outcomes.last_time());
+    let expired = |table: &Outcomes| table.count_before(table.end_of_expired(now));
     !view.access().is_enabled()
         || (outcomes.charged() + FEW as u64 * OUTCOME_BYTES_MIN <= INHERITED_BYTES_MIN
-            && outcomes.count_before(outcomes.end_of_expired(time.max(outcomes.last_time()))) <= FEW)
+            && expired(&outcomes.evictable) + expired(&outcomes.pinned) <= FEW)
 }
 
 /// Returns who granted a lease, if that is recorded.
@@ -103,48 +112,76 @@ impl View {
         held < limit
     }
 
-    fn outcomes_of(&self, scope: OutcomeScope) -> Holding {
-        let held = self.outcomes.charged_to(scope);
-        let share = user_share(TENANT_OUTCOMES_BYTES_MAX, self.outcomes.charged() - held);
-        Holding { held, limit: share.max(USER_OUTCOMES_BYTES_MIN) }
+    /// Whether a pinned outcome of up to `bytes` fits among those that still count at `time`.
+    fn has_room_to_pin(&self, payer: Payer<'_>, scope: OutcomeScope, bytes: u64, time: LogTime) -> bool {
+        // A refusal leaves no record, so it must not change the state. The clone costs nothing.
+        let mut outcomes = self.outcomes.clone();
+        outcomes.expire(time);
+        let total =
+            if matches!(payer, Payer::Tenant(_)) { TENANT_PINNED_BYTES_MAX } else { PINNED_BYTES_MAX };
+        let Holding { held, limit } = outcomes.pinned_share_of(scope);
+        let is_within_share = matches!(payer, Payer::Everybody) || held + bytes <= limit;
+        is_within_share && outcomes.pinned.charged() + bytes <= total
     }
 
     /// Whether a tenant's outcome of up to `bytes` fits, at the cost of none but its own.
-    fn has_room_for_outcome(&self, level: FeatureLevel, scope: OutcomeScope, bytes: u64) -> bool {
-        let Holding { held, limit } = self.outcomes_of(scope);
+    fn has_room_for_outcome(&self, level: FeatureLevel, key: &[u8], bytes: u64) -> bool {
+        let Holding { held, limit } = self.outcomes.share_of(OutcomeScope::of_key(key));
         let fits = |growth: u64| growth == 0 || self.outcomes.charged() + growth <= TENANT_OUTCOMES_BYTES_MAX;
         let growth = bytes.min(limit.saturating_sub(held));
-        bytes <= limit && fits(growth) && (fits(bytes) || self.own_evictions(level, scope, bytes).makes_room)
+        bytes <= limit && fits(growth) && (fits(bytes) || self.own_evictions(level, key, bytes).makes_room)
     }
 
-    /// Returns which of its outcomes a user gives up for a new one of `bytes`.
-    fn own_evictions(&self, level: FeatureLevel, scope: OutcomeScope, bytes: u64) -> Evictions {
-        let Holding { held, limit } = self.outcomes_of(scope);
-        let floor = if level >= BOUND_LEVEL { USER_OUTCOMES_BYTES_FLOOR } else { 0 };
+    /// Returns which of its evictable outcomes a user gives up for a new one of `bytes`, which is stored under `key`.
+    fn own_evictions(&self, level: FeatureLevel, key: &[u8], bytes: u64) -> Evictions {
+        let scope = OutcomeScope::of_key(key);
+        let evictable = &self.outcomes.evictable;
+        let Holding { held, limit } = self.outcomes.share_of(scope);
         // A user whose limit has fallen gives way gradually, so that what others do never costs it many outcomes at once.
         let mut excess = (held + bytes).saturating_sub(limit).min(2 * bytes);
-        let mut kept = held + bytes;
         let mut indexes = SmallVec::new();
-        if excess > 0 {
-            for (index, charge) in self.outcomes.charges_of(scope) {
-                kept -= charge;
-                if kept < floor {
-                    return Evictions { indexes, makes_room: false };
-                }
-                indexes.push(index);
-                excess = excess.saturating_sub(charge);
-                if excess == 0 {
-                    break;
-                }
-            }
+        if excess == 0 {
+            return Evictions { indexes, makes_room: true };
         }
-        Evictions { indexes, makes_room: true }
+        // `forgotten.rs` relies on both floors. Without pinned outcomes, the shares alone keep the common one.
+        let own_floor = if level >= BOUND_LEVEL { USER_OUTCOMES_BYTES_FLOOR } else { 0 };
+        let common_floor = if level >= PINNED_LEVEL { evictable_bytes_floor(level) } else { 0 };
+        let added = if OutcomeKind::of_key(key) == OutcomeKind::Evictable { bytes } else { 0 };
+        let above_own = (evictable.charged_to(scope) + added).saturating_sub(own_floor);
+        let above_common = (evictable.charged() + added).saturating_sub(common_floor);
+        let mut spare = above_own.min(above_common);
+        for (index, charge) in evictable.charges_of(scope) {
+            if excess == 0 || charge > spare {
+                break;
+            }
+            indexes.push(index);
+            spare -= charge;
+            excess = excess.saturating_sub(charge);
+        }
+        Evictions { indexes, makes_room: excess == 0 }
+    }
+}
+
+impl OutcomeTables {
+    /// Returns a user's outcomes of both kinds.
+    fn share_of(&self, scope: OutcomeScope) -> Holding {
+        let held = self.charged_to(scope);
+        let share = user_share(TENANT_OUTCOMES_BYTES_MAX, self.charged() - held);
+        Holding { held, limit: share.max(USER_OUTCOMES_BYTES_MIN) }
+    }
+
+    fn pinned_share_of(&self, scope: OutcomeScope) -> Holding {
+        let held = self.pinned.charged_to(scope);
+        // An eighth of its share stays for the user's writes with a bound, and latecomers must find room to pin too.
+        let of_own_share = self.share_of(scope).limit / 8 * 7;
+        let of_pinned_room = user_share(TENANT_PINNED_BYTES_MAX, self.pinned.charged() - held);
+        Holding { held, limit: of_own_share.min(of_pinned_room).max(USER_OUTCOMES_BYTES_MIN) }
     }
 }
 
 struct Evictions {
     indexes: SmallVec<[LogIndex; 2]>,
-    /// False if a large outcome stays for the sake of the floor, and the user goes a little beyond its share.
+    /// False if outcomes stay for the sake of a floor, and the user goes beyond its share.
     makes_room: bool,
 }
 
@@ -159,7 +196,7 @@ impl Store {
         changes.push(StateRecord::Owner(record));
     }
 
-    /// Checks that the outcome of `action` can be remembered under `key`, whichever branches it takes.
+    /// Checks that the outcome of `action` can be stored under `key`, whichever branches it takes.
     pub(super) fn admit_outcome(
         &mut self,
         payer: Payer<'_>,
@@ -169,21 +206,29 @@ impl Store {
         changes: &mut Vec<StateRecord>,
     ) -> Result<(), AccessError> {
         let (scope, bytes) = (OutcomeScope::of_key(key), charge_max(action));
+        let is_pinned = OutcomeKind::of_key(key) == OutcomeKind::Pinned;
         match payer {
             Payer::Nobody => return Ok(()),
             _ if bytes > OUTCOME_BYTES_MAX => return Err(AccessError::OutcomeTooLarge),
+            _ if is_pinned && !self.has_room_to_pin(payer, scope, bytes, time) => {
+                return Err(AccessError::TooManyPinned);
+            }
             Payer::Everybody => return Ok(()),
             Payer::Administrator(_) | Payer::Tenant(_) => {}
         }
-        if self.outcomes.charged() <= INHERITED_BYTES_MIN && self.has_room_for_outcome(level, scope, bytes) {
+        if self.outcomes.charged() <= INHERITED_BYTES_MIN && self.has_room_for_outcome(level, key, bytes) {
             return Ok(());
         }
         // Otherwise only a new outcome drops expired ones, and a refusal would last for ever.
-        self.forget_outcomes_before(self.outcomes.end_of_expired(time), changes);
-        if self.outcomes.charged() > INHERITED_BYTES_MIN {
-            self.forget_oldest_outcomes(INHERITED_BYTES_KEPT, changes);
+        let OutcomeTables { evictable, pinned } = &mut self.now.outcomes;
+        for table in [evictable, pinned] {
+            let end = table.end_of_expired(time);
+            forget_before(table, end, changes);
         }
-        let fits = matches!(payer, Payer::Administrator(_)) || self.has_room_for_outcome(level, scope, bytes);
+        if self.outcomes.charged() > INHERITED_BYTES_MIN {
+            self.forget_oldest_outcomes(level, INHERITED_BYTES_KEPT, changes);
+        }
+        let fits = matches!(payer, Payer::Administrator(_)) || self.has_room_for_outcome(level, key, bytes);
         if fits { Ok(()) } else { Err(AccessError::TooManyOutcomes) }
     }
 
@@ -199,31 +244,40 @@ impl Store {
             return;
         }
         self.now.outcomes.expire(outcome.time);
-        let (scope, bytes) = (OutcomeScope::of_key(&outcome.key), charge_of(&outcome.result));
+        let bytes = charge_of(&outcome.result);
         if !matches!(payer, Payer::Everybody) {
-            for index in self.own_evictions(level, scope, bytes).indexes {
+            for index in self.own_evictions(level, &outcome.key, bytes).indexes {
                 self.forget_outcome(index, changes);
             }
         }
         // This does nothing for a tenant, who was admitted only with room.
-        self.forget_oldest_outcomes(OUTCOMES_BYTES_MAX.saturating_sub(bytes), changes);
+        self.forget_oldest_outcomes(level, OUTCOMES_BYTES_MAX.saturating_sub(bytes), changes);
     }
 
-    fn forget_oldest_outcomes(&mut self, kept_bytes: u64, changes: &mut Vec<StateRecord>) {
-        self.forget_outcomes_before(self.outcomes.end_of_excess(kept_bytes), changes);
-    }
-
-    fn forget_outcomes_before(&mut self, end: LogIndex, changes: &mut Vec<StateRecord>) {
-        if self.outcomes.first().is_some_and(|first| first < end) {
-            changes
-                .extend(self.outcomes.indexes().take_while(|index| *index < end).map(StateRecord::Eviction));
-            self.now.outcomes.drop_before(end);
-        }
+    /// Evicts the oldest evictable outcomes, until both kinds together take at most `kept_bytes` or the floor is near.
+    fn forget_oldest_outcomes(
+        &mut self,
+        level: FeatureLevel,
+        kept_bytes: u64,
+        changes: &mut Vec<StateRecord>,
+    ) {
+        let OutcomeTables { evictable, pinned } = &mut self.now.outcomes;
+        // The last one that goes may be of the largest size.
+        let least = evictable_bytes_floor(level) + OUTCOME_BYTES_MAX;
+        let end = evictable.end_of_excess(kept_bytes.saturating_sub(pinned.charged()).max(least));
+        forget_before(evictable, end, changes);
     }
 
     fn forget_outcome(&mut self, index: LogIndex, changes: &mut Vec<StateRecord>) {
         changes.push(StateRecord::Eviction(index));
-        self.now.outcomes.remove(index);
+        self.now.outcomes.evictable.remove(index);
+    }
+}
+
+fn forget_before(table: &mut Outcomes, end: LogIndex, changes: &mut Vec<StateRecord>) {
+    if table.first().is_some_and(|first| first < end) {
+        changes.extend(table.indexes().take_while(|index| *index < end).map(StateRecord::Eviction));
+        table.drop_before(end);
     }
 }
 

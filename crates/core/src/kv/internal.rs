@@ -13,14 +13,15 @@ pub use super::codec::{
     decode_entry, decode_outline,
 };
 pub use super::follow::abridged::{ABRIDGED_LEVEL, AbridgedRevision};
-pub use super::forgotten::{BOUND_LEVEL, bound_of, may_be_forgotten, with_bound};
+pub use super::forgotten::{BOUND_LEVEL, bound_of, with_bound};
 pub use super::holdings::{
-    Holding, evicts_few, lease_bytes, leases_of_user, outcomes_of_user, user_of_lease,
+    Holding, evicts_few, lease_bytes, leases_of_user, outcomes_of_user, pinned_of_user, user_of_lease,
 };
 pub use super::limits::{
-    HOLDINGS_LEVEL, OUTCOME_BYTES_MAX, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX, USER_OUTCOMES_BYTES_MIN,
-    tenant_leases_max, user_share,
+    HOLDINGS_LEVEL, OUTCOME_BYTES_MAX, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX, PINNED_BYTES_MAX,
+    USER_OUTCOMES_BYTES_MIN, tenant_leases_max, user_share,
 };
+pub use super::outcomes::tables::PINNED_LEVEL;
 pub use super::quota::{MEMORY_QUOTA_LEVEL, keeps_history};
 pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
 pub use super::row::{

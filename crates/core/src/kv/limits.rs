@@ -1,6 +1,7 @@
 //! How many leases and idempotency outcomes a user may hold. Apply decides by these numbers, so changing one needs a feature level.
 
 use super::codec::LEASE_BYTES;
+use super::outcomes::tables::PINNED_LEVEL;
 use crate::types::FeatureLevel;
 
 /// From this level on, a lease records its user, and these limits hold.
@@ -26,8 +27,21 @@ pub(super) const INHERITED_BYTES_KEPT: u64 = OUTCOMES_BYTES_MAX / 4 * 3;
 pub const USER_OUTCOMES_BYTES_MIN: u64 = 100 * OUTCOME_BYTES_MIN;
 /// From feature level 11 on, a user's outcomes are not evicted below this size. So a user who holds less has lost none.
 pub(super) const USER_OUTCOMES_BYTES_FLOOR: u64 = USER_OUTCOMES_BYTES_MIN / 2;
-/// The same for all outcomes, which no eviction takes that low: even a sole user's share is nearly two thirds of the room.
-pub(super) const OUTCOMES_BYTES_FLOOR: u64 = OUTCOMES_BYTES_MAX / 2;
+/// What pinned outcomes may take. The rest keeps writes with a bound going, whatever other clients do.
+pub const PINNED_BYTES_MAX: u64 = OUTCOMES_BYTES_MAX / 8 * 7;
+/// Beyond this, only administrators add to the pinned outcomes.
+pub(super) const TENANT_PINNED_BYTES_MAX: u64 = PINNED_BYTES_MAX / 100 * 98;
+
+/// Returns the size below which no eviction takes all evictable outcomes together.
+pub(super) fn evictable_bytes_floor(level: FeatureLevel) -> u64 {
+    if level >= PINNED_LEVEL {
+        // Half of what pinned outcomes leave, so that the largest outcome fits above it.
+        (OUTCOMES_BYTES_MAX - PINNED_BYTES_MAX) / 2
+    } else {
+        // Even a sole user's share is nearly two thirds of the room.
+        OUTCOMES_BYTES_MAX / 2
+    }
+}
 
 /// Returns how many leases all tenants may hold together: one for each 1,280 bytes of the store's quota, since a lease takes about
 /// 380 in memory. A small store has up to 65,536, as long as they take at most a quarter of it.

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::access::{AccessError, Growth};
 use super::digest::digest_action;
 use super::holdings::Payer;
 use super::lease::new_lease_id;
+use super::outcomes::tables::OutcomeKind;
 use super::submission::{SubmitError, SubmitResult};
 use super::txn::{CHANGES_MAX, ROWS_MAX, SCAN_LIMIT_LEVEL, SCANNED_MAX};
 use super::{
@@ -16,6 +16,20 @@ use super::{
     Remembered, RevisionError, Row, RowChange, StateRecord, Store, Txn, TxnError, TxnResult, View,
 };
 use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime, Revision, RowRevision};
+
+/// What decides how a command is charged.
+#[derive(Clone, Copy)]
+pub(super) struct Terms<'a> {
+    pub(super) level: FeatureLevel,
+    pub(super) payer: Payer<'a>,
+    pub(super) outcome_kind: OutcomeKind,
+}
+
+impl Terms<'_> {
+    fn unlimited(level: FeatureLevel) -> Self {
+        Self { level, payer: Payer::Nobody, outcome_kind: OutcomeKind::Evictable }
+    }
+}
 
 impl Store {
     /// Applies a command, which came with the entry at `at` and was made at `time`, and says what it did; pushes the
@@ -56,7 +70,7 @@ impl Store {
         command: Command,
         changes: &mut Vec<StateRecord>,
     ) -> Answer {
-        self.execute_for(Payer::Nobody, level, at, time, command, changes).map_err(|error| match error {
+        self.execute_for(Terms::unlimited(level), at, time, command, changes).map_err(|error| match error {
             SubmitError::Txn(error) => error,
             SubmitError::ReadsGone { .. } => RevisionError::Compacted.into(),
             SubmitError::Denied { refusal, .. } => unreachable!("{refusal}, although nobody is charged"),
@@ -64,25 +78,23 @@ impl Store {
         })
     }
 
-    /// As [`Store::execute_at_level`], and charges `payer` for the command's lease and outcome.
+    /// As [`Store::execute_at_level`], and charges a payer for the command's lease and outcome.
     pub(super) fn execute_for(
         &mut self,
-        payer: Payer<'_>,
-        level: FeatureLevel,
+        terms: Terms<'_>,
         at: LogIndex,
         time: LogTime,
         command: Command,
         changes: &mut Vec<StateRecord>,
     ) -> SubmitResult {
-        let answer = self.apply_once(payer, level, at, time, command, changes);
+        let answer = self.apply_once(terms, at, time, command, changes);
         self.keep_quota(at, changes);
         answer
     }
 
     fn apply_once(
         &mut self,
-        payer: Payer<'_>,
-        level: FeatureLevel,
+        Terms { level, payer, outcome_kind }: Terms<'_>,
         at: LogIndex,
         time: LogTime,
         command: Command,
@@ -109,11 +121,11 @@ impl Store {
                 _ => Ok(earlier.result.clone()),
             };
         }
-        self.admit_outcome(payer, level, (key, time), &action, changes)
+        let key = outcome_kind.stored_key(key);
+        self.admit_outcome(payer, level, (&key, time), &action, changes)
             .map_err(|refusal| SubmitError::Denied { refusal, revision: self.revision() })?;
         let result = self.act_for(payer, bounds, at, &action, changes)?;
-        // The key is copied, so that it does not keep the log's memory.
-        let (key, remembered) = (Bytes::copy_from_slice(key), result.without_rows());
+        let remembered = result.without_rows();
         let outcome = Arc::new(Remembered { index: at, time, key, request_hash, result: remembered });
         self.charge_outcome(payer, level, &outcome, changes);
         self.now.outcomes.add(Arc::clone(&outcome));

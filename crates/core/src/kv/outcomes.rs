@@ -4,16 +4,19 @@
 //! only when another one is added, so that what is held depends on the outcomes alone and not on what else was applied
 //! in between: a store that takes the same outcomes in order, or only the later ones, holds the same afterwards.
 //!
-//! From feature level 6 on, `holdings.rs` evicts outcomes before that count is reached, and records each eviction.
+//! From feature level 6 on, `holdings.rs` evicts outcomes before that count is reached, and records each eviction. `tables.rs` says which it may evict.
 //!
 //! One small write can end all 100,000 at once. So the oldest outcomes are dropped by moving a boundary, and their memory is freed
 //! later, a few at a time. Nothing that can be read depends on how far that has got.
+
+pub(super) mod tables;
 
 use std::ops::{AddAssign, SubAssign};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use self::tables::PINNED;
 use super::codec::outcome_bytes;
 use super::digest::{digest_bytes, digest_outcome};
 use super::limits::{NESTED_BYTES, OP_BYTES, OUTCOME_BASE_BYTES, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX};
@@ -42,8 +45,9 @@ impl OutcomeScope {
     }
 
     pub(super) fn of_key(key: &[u8]) -> Self {
-        match key.strip_prefix(&[SCOPED]).map(<[u8]>::as_chunks) {
-            Some((&[first, second, _, _], [])) => Self([first, second].map(u64::from_le_bytes)),
+        let [SCOPED | PINNED, digests @ ..] = key else { return Self::default() };
+        match digests.as_chunks() {
+            (&[first, second, _, _], []) => Self([first, second].map(u64::from_le_bytes)),
             _ => Self::default(),
         }
     }

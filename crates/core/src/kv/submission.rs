@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use super::access::state::DELTA_LEVEL;
-use super::access::{AccessChange, AccessError, Need, Principal, Right};
+use super::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
 use super::codec::AccessDelta;
+use super::forgotten::may_be_forgotten;
+use super::machine::Terms;
+use super::outcomes::tables::OutcomeKind;
 use super::outcomes::{OutcomeScope, SCOPED};
 use super::{
     AccessRecord, Action, Command, IdempotencyKey, Keys, StateRecord, Store, TxnError, TxnResult, View,
@@ -82,6 +85,11 @@ impl View {
     pub fn authorize_submission(&self, submission: &Submission) -> Result<(), AccessError> {
         let Submission { principal, shown, work } = submission;
         let (need, unnamed) = match work {
+            Work::Access(AccessChange::LogOut(logout))
+                if principal.as_ref().is_some_and(|by| logout.is_of(by)) =>
+            {
+                (Need::AnyUser, Principal::Anonymous)
+            }
             Work::Access(_) => (Need::Root, Principal::Anonymous),
             Work::Command(Command { action, .. }) => match action {
                 Action::Txn(_) | Action::TxnWithLease { .. } | Action::Grant { .. } | Action::Revoke(_) => {
@@ -102,10 +110,7 @@ impl View {
 }
 
 impl Store {
-    /// Applies a submission if its principal may make it. Otherwise as [`Store::execute_at_level`].
-    ///
-    /// # Errors
-    /// Why nothing was done.
+    /// Applies a submission without a bound.
     pub(crate) fn execute(
         &mut self,
         level: FeatureLevel,
@@ -114,10 +119,32 @@ impl Store {
         submission: Submission,
         changes: &mut Vec<StateRecord>,
     ) -> SubmitResult {
+        self.execute_bounded(level, at, time, submission, None, changes)
+    }
+
+    /// Applies a submission if its principal may make it, with the limits of `level`. No attempt of it was applied at or before `bound`.
+    ///
+    /// # Errors
+    /// Why nothing was done.
+    pub fn execute_bounded(
+        &mut self,
+        level: FeatureLevel,
+        at: LogIndex,
+        time: LogTime,
+        submission: Submission,
+        bound: Option<LogIndex>,
+        changes: &mut Vec<StateRecord>,
+    ) -> SubmitResult {
+        if bound.is_some_and(|bound| may_be_forgotten(self, level, at, time, &submission, bound)) {
+            return Err(SubmitError::Forgotten);
+        }
         let revision = self.revision();
         let denied = |refusal| SubmitError::Denied { refusal, revision };
         // Before an outcome is looked up: a repeated request reads its ranges again.
         self.authorize_submission(&submission).map_err(denied)?;
+        if level >= LEASE_OWNER_LEVEL && self.foreign_lease(&submission).is_some() {
+            return Err(denied(AccessError::PermissionDenied));
+        }
         self.check_active(&submission.work).map_err(denied)?;
         match submission.work {
             Work::Access(AccessChange::RevokeEmptyLeases(seconds)) => {
@@ -133,7 +160,8 @@ impl Store {
                 }
                 let was_full = self.is_full();
                 let payer = self.payer(level, submission.principal.as_ref());
-                self.execute_for(payer, level, at, time, command, changes).map_err(|error| match error {
+                let terms = Terms { level, payer, outcome_kind: OutcomeKind::of_write(level, bound) };
+                self.execute_for(terms, at, time, command, changes).map_err(|error| match error {
                     // The store had room, so it was a tenant's quota.
                     SubmitError::Txn(TxnError::QuotaExceeded) if !was_full => denied(AccessError::OverQuota),
                     error => error,

@@ -9,7 +9,7 @@ use super::codec::{COMPACTION_BYTES, EntryFrames, LEASE_BYTES, QUOTA_BYTES};
 use super::digest::{digest_bytes, digest_quota, digest_state};
 use super::history::{ChangeCounts, History, RowSum};
 use super::lease::Leases;
-use super::outcomes::Outcomes;
+use super::outcomes::tables::OutcomeTables;
 use super::times::TimeMarks;
 use super::tree::{Keyed, Put, Tree};
 use super::values::ValueError;
@@ -28,7 +28,7 @@ pub struct View {
     history: History,
     pub(super) times: TimeMarks,
     pub(super) leases: Leases,
-    pub(super) outcomes: Outcomes,
+    pub(super) outcomes: OutcomeTables,
     pub(super) revision: Revision,
     pub(super) quota: Option<QuotaRecord>,
     pub(super) memory_quota: Option<QuotaRecord>,
@@ -87,7 +87,7 @@ impl View {
             history: History::default(),
             times: TimeMarks::default(),
             leases: Leases::default(),
-            outcomes: Outcomes::default(),
+            outcomes: OutcomeTables::default(),
             revision,
             quota: None,
             memory_quota: None,

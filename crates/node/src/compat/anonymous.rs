@@ -111,7 +111,7 @@ impl Service {
         lease: LeaseId,
         deadline: Instant,
     ) -> Result<(Revision, u64), ServiceError> {
-        self.parts_now().leasing.revoke(&Permit::default(), lease, deadline).await.map_err(released)
+        self.parts_now().leasing.revoke(&Permit::default(), lease, None, deadline).await.map_err(released)
     }
 
     /// A lease, and how long it still lives; `None` if there is none with this id.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{IssuerKeys, Jws, JwtSettings, ServiceAccounts, SignedToken, TokenSigner};
+use crate::kv::access::{LoginId, LoginStamp};
 use crate::types::ClusterId;
 
 const NOW: u64 = 1_000;
@@ -36,11 +37,14 @@ pub fn samples() -> Vec<Vec<u8>> {
     let account = json!({"aud": ["kuberaft"], "sub": "system:serviceaccount:a:b", "exp": 2e3, "nbf": 1, "iss": "issuer"});
     let keys =
         json!({"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}, {"kty": "EC", "x": "AQ", "y": "Ag"}]});
-    let own = TokenSigner::from_seed(&[1; 32]).issue(ClusterId(1), "alice", 3, NOW + 1);
+    let own = |id| {
+        TokenSigner::from_seed(&[1; 32]).issue(ClusterId(1), "alice", LoginStamp { revision: 3, id }, NOW + 1)
+    };
     let pem = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n-----END PUBLIC KEY-----\n";
     let all = [
-        Some(own),
-        jwt().issue("alice", 3, NOW),
+        Some(own(None)),
+        Some(own(Some(LoginId(9)))),
+        jwt().issue("alice", 3, LoginId(9), NOW),
         jwt().sign(&account),
         Some(keys.to_string()),
         Some(pem.into()),

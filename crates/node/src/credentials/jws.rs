@@ -98,7 +98,7 @@ impl VerifyKey {
 pub(crate) struct Jws<'a> {
     header: Map<String, Value>,
     claims: Map<String, Value>,
-    signed: &'a str,
+    pub(super) signed: &'a str,
     signature: Vec<u8>,
 }
 

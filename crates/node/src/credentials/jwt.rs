@@ -15,8 +15,10 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::sign::Signer;
 
 use super::jws::{Algorithm, Jws, MEMBER_CLAIM, VerifyKey, encode};
+use super::verified::login_id_of;
 use super::{Login, TokenKind};
 use crate::input;
+use crate::kv::access::LoginId;
 
 const DEFAULT_TTL: Duration = Duration::from_mins(5);
 const OPTIONS: [&str; 4] = ["sign-method", "priv-key", "pub-key", "ttl"];
@@ -121,8 +123,11 @@ impl JwtSettings {
     }
 
     /// A token for `name`, whose password was verified at the auth revision `revision`. `None` without a private key.
-    pub(crate) fn issue(&self, name: &str, revision: u64, now: u64) -> Option<String> {
-        let claims = json!({"username": name, "revision": revision, MEMBER_CLAIM: true, "exp": now.saturating_add(self.ttl.as_secs())});
+    pub(crate) fn issue(&self, name: &str, revision: u64, id: LoginId, now: u64) -> Option<String> {
+        let expires = now.saturating_add(self.ttl.as_secs());
+        // Without `jti`, two logins in the same second would have the same token, and one logout would end both.
+        let unique = format!("{:016x}", id.0);
+        let claims = json!({"username": name, "revision": revision, MEMBER_CLAIM: true, "exp": expires, "jti": unique});
         self.sign(&claims)
     }
 
@@ -149,7 +154,8 @@ impl JwtSettings {
         let name = token.claim("username").and_then(Value::as_str);
         let (name, revision) =
             name.zip(token.number("revision")).ok_or("it lacks `username` or `revision`")?;
-        Ok(Login { name: name.into(), kind: TokenKind::Jwt, revision: Some(revision), expires })
+        let id = Some(login_id_of(token.signed.as_bytes()));
+        Ok(Login { name: name.into(), kind: TokenKind::Jwt, revision: Some(revision), id, expires })
     }
 }
 

@@ -181,6 +181,6 @@ impl ServiceAccounts {
             token.claim("sub").and_then(Value::as_str).filter(|name| name.starts_with(SUBJECT_START));
         let name = subject.ok_or("its subject is not a service account")?.into();
         let expires = expires.min(now.saturating_add(RECHECK_SECONDS));
-        Ok(Login { name, kind: TokenKind::ServiceAccount, revision: None, expires })
+        Ok(Login { name, kind: TokenKind::ServiceAccount, revision: None, id: None, expires })
     }
 }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::jws::encode;
 use super::*;
+use crate::kv::access::{LoginId, LoginStamp};
 use crate::ledger::{Budget, Resource};
 use crate::traffic::Payer;
 use crate::types::{ClusterId, Password};
@@ -24,7 +25,8 @@ fn signer(method: &str, key: &KeyPair) -> JwtSettings {
 
 #[test]
 fn a_members_token_is_for_one_cluster_and_a_limited_time() {
-    let token = TokenSigner::from_seed(&[1; 32]).issue(ClusterId(7), "alice", 3, NOW + 1);
+    let token =
+        TokenSigner::from_seed(&[1; 32]).issue(ClusterId(7), "alice", LoginStamp::of_password(3), NOW + 1);
     let verify = |cluster, now| SignedToken::parse(&token).unwrap().verify(ClusterId(cluster), now);
     let login = verify(7, NOW).unwrap();
     assert_eq!((&*login.name, login.revision), ("alice", Some(3)));
@@ -35,10 +37,30 @@ fn a_members_token_is_for_one_cluster_and_a_limited_time() {
 }
 
 #[test]
+fn the_id_of_a_login_can_be_neither_changed_nor_left_out() {
+    let signer = TokenSigner::from_seed(&[1; 32]);
+    let issue =
+        |id| signer.issue(ClusterId(7), "alice", LoginStamp { revision: 3, id: Some(LoginId(id)) }, NOW + 1);
+    let id_of =
+        |token: &str| SignedToken::parse(token).unwrap().verify(ClusterId(7), NOW).map(|login| login.id);
+    let (own, other) = (issue(1), issue(2));
+    assert_eq!(id_of(&own), Ok(Some(LoginId(1))));
+    let [payload, _, signature] = own.split('.').collect::<Vec<_>>()[..] else { panic!("{own}") };
+    let other_id = other.split('.').nth(1).unwrap();
+    for forged in [format!("{payload}.{signature}"), format!("{payload}.{other_id}.{signature}")] {
+        assert_eq!(id_of(&forged), Err("its signature is invalid"));
+    }
+}
+
+#[test]
 fn only_a_passwords_token_lives_on_while_it_is_used() {
     let tokens = VerifiedTokens::default();
     for (token, kind) in [("own", TokenKind::Password), ("jwt", TokenKind::Jwt)] {
-        tokens.add(token, &Login { name: "a".into(), kind, revision: None, expires: NOW + 10 }, NOW);
+        tokens.add(
+            token,
+            &Login { name: "a".into(), kind, revision: None, id: None, expires: NOW + 10 },
+            NOW,
+        );
     }
     let is_valid = |token, after| tokens.get(token, NOW + after, 10).is_some();
     assert_eq!([9, 18, 27, 37].map(|after| is_valid("own", after)), [true, true, true, false]);
@@ -52,23 +74,26 @@ fn a_jwt_verifies_with_its_own_key_and_method_only() {
     {
         let (key, other) = (KeyPair::generate_for(kind).unwrap(), KeyPair::generate_for(kind).unwrap());
         let verifier = JwtSettings::new(method, None, Some(key.public_key_pem().as_bytes()), MINUTE).unwrap();
-        assert_eq!(verifier.issue("alice", 3, NOW), None);
+        assert_eq!(verifier.issue("alice", 3, LoginId(1), NOW), None);
         let verify = |token: Option<String>, now| verifier.verify(&Jws::parse(&token.unwrap()).unwrap(), now);
         // Some of so many signatures have a number with a leading zero, and half have one with its highest bit set.
         for revision in 0..100 {
             assert_eq!(
-                verify(signer(method, &key).issue("alice", revision, NOW), NOW).unwrap().revision,
+                verify(signer(method, &key).issue("alice", revision, LoginId(1), NOW), NOW).unwrap().revision,
                 Some(revision)
             );
         }
-        assert_eq!(verify(signer(method, &key).issue("alice", 3, NOW), NOW + 60), Err("it has expired"));
+        assert_eq!(
+            verify(signer(method, &key).issue("alice", 3, LoginId(1), NOW), NOW + 60),
+            Err("it has expired")
+        );
         let by_public_key =
             JwtSettings::new("HS256", Some(key.public_key_pem().into()), None, MINUTE).unwrap();
         let unsigned =
             format!("{}.{}.", encode(r#"{"alg":"none"}"#), encode(r#"{"username":"root","revision":1}"#));
         for forged in [
-            signer(method, &other).issue("root", 3, NOW),
-            by_public_key.issue("root", 3, NOW),
+            signer(method, &other).issue("root", 3, LoginId(1), NOW),
+            by_public_key.issue("root", 3, LoginId(1), NOW),
             Some(unsigned),
         ] {
             assert_eq!(verify(forged, NOW), Err("its signature is invalid"));
@@ -264,7 +289,7 @@ async fn es512_signs_and_verifies() {
     let der = base64::prelude::BASE64_STANDARD.encode(key.to_sec1_der().unwrap());
     let pem = format!("-----BEGIN {0}-----\n{der}\n-----END {0}-----\n", "EC PRIVATE KEY");
     let jwt = JwtSettings::new("ES512", Some(pem.into()), None, MINUTE).unwrap();
-    let [alice, root] = ["alice", "root"].map(|name| jwt.issue(name, 3, NOW).unwrap());
+    let [alice, root] = ["alice", "root"].map(|name| jwt.issue(name, 3, LoginId(1), NOW).unwrap());
     assert_eq!(&*jwt.verify(&Jws::parse(&alice).unwrap(), NOW).unwrap().name, "alice");
     let forged = format!("{}.{}", root.rsplit_once('.').unwrap().0, alice.rsplit_once('.').unwrap().1);
     assert_eq!(jwt.verify(&Jws::parse(&forged).unwrap(), NOW), Err("its signature is invalid"));

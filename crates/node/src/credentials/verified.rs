@@ -6,6 +6,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use ring::digest::{SHA256, digest};
 
+use crate::kv::access::LoginId;
+
 const TOKENS_MAX: usize = 100_000;
 
 /// Who has issued a token.
@@ -26,6 +28,8 @@ pub(crate) struct Login {
     pub(crate) kind: TokenKind,
     /// The auth revision at which the password was verified.
     pub(crate) revision: Option<u64>,
+    /// What a logout ends. `None` for a service account, whose tokens only Kubernetes ends.
+    pub(crate) id: Option<LoginId>,
     /// In seconds of Unix time.
     pub(crate) expires: u64,
 }
@@ -36,6 +40,12 @@ pub(crate) struct VerifiedTokens(RwLock<HashMap<[u8; 32], (Login, AtomicU64)>>);
 
 fn key_of(token: &str) -> [u8; 32] {
     digest(&SHA256, token.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+/// Returns the ID of a login whose token does not name one. It leaves out the signature, which may have several valid forms.
+pub(super) fn login_id_of(signed: &[u8]) -> LoginId {
+    let hash = digest(&SHA256, signed);
+    LoginId(u64::from_le_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")))
 }
 
 impl VerifiedTokens {
@@ -52,6 +62,10 @@ impl VerifiedTokens {
             expires.store(extended, Ordering::Relaxed);
         }
         Some(login.clone())
+    }
+
+    pub(crate) fn remove(&self, token: &str) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&key_of(token));
     }
 
     pub(crate) fn add(&self, token: &str, login: &Login, now: u64) {

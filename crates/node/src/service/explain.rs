@@ -7,6 +7,7 @@ use kuberaft_types::internal::shown_name;
 
 use crate::kv::access::{Need, Principal, Requirement, Right, TenantQuota, TenantUsage, requirements};
 use crate::kv::{Action, Command, Keys, Submission, View, Work};
+use crate::types::LeaseId;
 
 fn shown_key(key: &[u8]) -> String {
     format!("\"{}\"", kuberaft_types::internal::shown_key(key))
@@ -59,7 +60,15 @@ pub(crate) fn missing_for(view: &View, principal: &Principal, submission: &Submi
         Work::Access(_) => Need::Root,
     };
     let shown = submission.shown.iter().map(|keys| Need::Keys(Right::Read, keys));
-    std::iter::once(need).chain(shown).find_map(|need| missing(view, principal, need))
+    let lacking = std::iter::once(need).chain(shown).find_map(|need| missing(view, principal, need));
+    lacking.or_else(|| view.foreign_lease(submission).map(own_lease))
+}
+
+/// What a request lacks that names a lease of another user.
+pub(super) fn own_lease(foreign: LeaseId) -> String {
+    format!(
+        "a lease that this user has granted itself, because lease {foreign} has no keys and is another user's"
+    )
 }
 
 /// The limits and usage of the quotas that `submission` puts keys under.

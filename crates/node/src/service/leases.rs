@@ -10,6 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
 use super::access::AccessOps;
 use super::audit::{AuditLevel, AuditOps, Subject};
+use super::explain::own_lease;
 use super::follow::FollowOps;
 use super::keys::{KeyOps, check_ttl};
 use super::local::{LocalReplica, started};
@@ -19,9 +20,10 @@ use super::renewals::batch_renewals;
 use super::{ErrorCode, Permit, RequestError};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
-use crate::kv::access::{AccessChange, Need, Right};
+use crate::kv::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Right};
 use crate::kv::{
-    Action, Command, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission, TxnResult, View, Work,
+    Action, Command, IdempotencyKey, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission,
+    TxnResult, View, Work,
 };
 use crate::ledger::{Budget, Holder, Share};
 use crate::types::{self, Consistency, LeaseId, Revision};
@@ -118,6 +120,9 @@ impl LeaseOps {
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
                 let checking = self.access.readable(permit, need(*lease), Consistency::Stale, deadline);
                 *result = Box::pin(checking).await.map(|_| 0);
+                if result.is_ok() {
+                    *result = Box::pin(self.await_own(permit, *lease, deadline)).await.map(|()| 0);
+                }
             }
         }
         let allowed = leases.iter().zip(&results).filter(|(_, result)| result.is_ok());
@@ -146,6 +151,7 @@ impl LeaseOps {
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
                 *result = store.as_ref().map_err(Clone::clone).and_then(|store| {
                     self.access.judge(store, permit, need(*lease))?;
+                    self.check_own(store, permit, *lease)?;
                     self.following.check_current(store)?;
                     store.lease(*lease).map(|lease| lease.record().ttl_seconds).ok_or_else(no_lease)
                 });
@@ -157,15 +163,39 @@ impl LeaseOps {
         results
     }
 
+    fn is_foreign(&self, view: &View, permit: &Permit, lease: &Lease) -> bool {
+        view.is_foreign_lease(&permit.principal, lease)
+            && self.local.handle().is_ok_and(|replica| replica.feature_level() >= LEASE_OWNER_LEVEL)
+    }
+
+    fn check_own(&self, view: &View, permit: &Permit, id: LeaseId) -> Result<(), RequestError> {
+        if view.lease(id).is_some_and(|lease| self.is_foreign(view, permit, lease)) {
+            return Err(permit
+                .explain(AccessError::PermissionDenied)
+                .naming_permission(|| Some(own_lease(id))));
+        }
+        Ok(())
+    }
+
+    /// Refuses another user's lease without keys, once this member is sure that it has not missed a first key.
+    async fn await_own(&self, permit: &Permit, id: LeaseId, deadline: Instant) -> Result<(), RequestError> {
+        let checked = self.check_own(&*self.local.loaded_store(deadline).await?, permit, id);
+        let Err(refusal) = checked else { return Ok(()) };
+        self.access.catch_up_before(refusal, deadline).await?;
+        self.check_own(&*self.local.loaded_store(deadline).await?, permit, id)
+    }
+
     /// Ends a lease. Returns the revision of the store after that, and how many keys were deleted.
     pub(crate) async fn revoke(
         &self,
         permit: &Permit,
         lease: LeaseId,
+        idempotency_key: Option<IdempotencyKey>,
         deadline: Instant,
     ) -> Result<(Revision, u64), RequestError> {
         check_id(lease)?;
-        let result = self.keys.write(permit, Action::Revoke(lease).into(), deadline).await?;
+        let command = Command { action: Action::Revoke(lease), idempotency_key };
+        let result = self.keys.write(permit, command, deadline).await?;
         Ok((result.revision, deleted_by(&result)))
     }
 
@@ -232,7 +262,7 @@ impl LeaseOps {
         Ok(view.lease(lease).cloned().zip(remaining))
     }
 
-    /// All leases, by id.
+    /// All leases, by id, except those of other users that have no keys.
     pub(crate) async fn list(&self, permit: &Permit, deadline: Instant) -> Result<Vec<Lease>, RequestError> {
         let view = self.following.current(deadline).await?.view();
         let checked = self.access.judge(&view, permit, Need::AllLeases);
@@ -247,7 +277,8 @@ impl LeaseOps {
         {
             return Ok(found);
         }
-        Ok(self.after_promotion(view, permit, Need::AllLeases, deadline).await?.leases().cloned().collect())
+        let view = self.after_promotion(view, permit, Need::AllLeases, deadline).await?;
+        Ok(view.leases().filter(|lease| !self.is_foreign(&view, permit, lease)).cloned().collect())
     }
 
     /// A view from before the promotion may lack leases.

@@ -179,9 +179,10 @@ impl Permit {
             }
             (AccessError::NoCredentials, _, Some(failure)) => failure.clone(),
             (AccessError::InvalidToken, ..) if self.method == AuthMethod::Jwt => AccessError::OldToken.into(),
-            (AccessError::InvalidToken, ..) => {
-                RequestError::refused(refusal, "its user has changed since the login: log in again")
-            }
+            (AccessError::InvalidToken, ..) => RequestError::refused(
+                refusal,
+                "it was logged out, or its user has changed since the login: log in again",
+            ),
             (AccessError::PermissionDenied, Principal::User { name, .. }, _) => {
                 let name = shown_name(name);
                 RequestError::refused(refusal, format_args!("the roles of user \"{name}\" do not allow this"))

@@ -17,7 +17,7 @@ use crate::kv::access::{AccessChange, AccessError};
 use crate::kv::internal::{
     ApplyHold, ClockReading, EntryError, EntryFrames, GIVE_UP_DISK_AFTER, StateMachine, StateRecord,
     SubmitError, SubmitResult, ValueCache, ValueError, ValueFault, bound_of, decode_entry, holds_previous,
-    mark_time, may_be_forgotten, release_previous, stored_bytes, time_of,
+    mark_time, release_previous, stored_bytes, time_of,
 };
 use crate::kv::{self, Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
@@ -343,6 +343,7 @@ impl Apply {
         store: &mut StoreWriter<'_>,
         work: &mut BriefWork,
         (submission, frames): (Submission, EntryFrames),
+        bound: Option<LogIndex>,
         changes: &mut Vec<StateRecord>,
     ) -> Result<SubmitResult, ValueError> {
         let loads = match &submission.work {
@@ -365,7 +366,7 @@ impl Apply {
         let was_asked = compacts || store.access().follow().is_passive();
         let (index, time, before) = (self.applied.index, self.time, changes.len());
         let execute = |store: &mut kv::Store| {
-            frames.lend(store, |store| store.execute(level, index, time, submission, changes))
+            frames.lend(store, |store| store.execute_bounded(level, index, time, submission, bound, changes))
         };
         let answer = if loads { store.loading(execute) } else { Ok(execute(store)) };
         let answer = answer.inspect_err(|_| changes.truncate(before))?;
@@ -432,19 +433,13 @@ impl Apply {
                 |_: &_| proposal.is_some() && !BriefWork::default().add_work(store, &submission.work);
             let timed = out.stopwatch.filter(is_costly).map(|read| (read, read()));
             let answer = match submission.work {
-                _ if bound.is_some_and(|bound| {
-                    may_be_forgotten(store, entry.index, entry.time, &submission, bound)
-                }) =>
-                {
-                    Err(SubmitError::Forgotten)
-                }
                 Work::Command(command) if store.ignores(&command, entry.term) => {
                     Ok(TxnResult { revision: store.revision(), ..TxnResult::default() })
                 }
                 Work::Command(command) if is_migrated => store
                     .execute_migrated(entry.index, entry.time, command, &mut out.changes)
                     .map_err(Into::into),
-                _ => match self.execute(store, work, (submission, frames), &mut out.changes) {
+                _ => match self.execute(store, work, (submission, frames), bound, &mut out.changes) {
                     Ok(answer) => answer,
                     Err(error) => return Ok(Some(error)),
                 },

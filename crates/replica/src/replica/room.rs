@@ -26,6 +26,7 @@ pub fn frees_space(command: &Bytes) -> bool {
             return matches!(
                 change,
                 AccessChange::TrustSigner(_)
+                    | AccessChange::LogOut(_)
                     | AccessChange::ClearAlarm(_)
                     | AccessChange::SetMemoryQuota(_)
                     | AccessChange::RevokeEmptyLeases(_)

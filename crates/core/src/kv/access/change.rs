@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Access, AccessError, Permission, ROOT, Role, SignerKey, TenantQuota, User};
+use super::{Access, AccessError, Logout, Permission, ROOT, Role, SignerKey, TenantQuota, User};
 use crate::kv::Keys;
 use crate::kv::follow::FollowChange;
 use crate::kv::follow::abridged::AbridgedRevision;
@@ -14,7 +14,7 @@ use crate::kv::follow::abridged::AbridgedRevision;
 /// Keys for signing tokens that are trusted at a time. A member registers one at the first login after each start.
 const SIGNERS_MAX: usize = 32;
 
-/// A change of [`Access`]. Each needs the role `root`.
+/// A change of [`Access`]. Each needs the role `root`, except that users end their own logins.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AccessChange {
@@ -63,6 +63,8 @@ pub enum AccessChange {
     /// Revoke each lease without keys whose time to live is at least this many seconds. Only a store can apply it.
     #[doc(hidden)]
     RevokeEmptyLeases(u64),
+    /// End a login, with all of its tokens.
+    LogOut(Logout),
 }
 
 /// Users, roles and quotas that are managed as one document. They replace others of the same names.
@@ -183,6 +185,8 @@ impl Access {
             | AccessChange::RevokeEmptyLeases(_) => {
                 return Ok(false);
             }
+            // It takes no revision: a secondary has that of its source.
+            AccessChange::LogOut(logout) => return self.logouts.add(logout).map(|()| false),
             AccessChange::RaiseAlarm(member) => return Ok(self.set_alarm(*member, true)),
             AccessChange::ClearAlarm(member) => return Ok(self.set_alarm(*member, false)),
         }
@@ -405,6 +409,7 @@ impl fmt::Display for AccessChange {
             Self::Follow(change) => write!(f, "{change}"),
             Self::FollowAbridged(copy) => write!(f, "copy revision {} of the source", copy.revision()),
             Self::RevokeEmptyLeases(seconds) => write!(f, "revoke the empty leases of {seconds} s or more"),
+            Self::LogOut(logout) => write!(f, "end a login of user {}", logout.user),
             Self::TrustSigner(_) => write!(f, "register a key for tokens"),
             Self::SetMemoryQuota(bytes) => write!(f, "set the memory quota to {bytes} bytes"),
             Self::RaiseAlarm(member) => write!(f, "raise the alarm NOSPACE of member {member:x}"),

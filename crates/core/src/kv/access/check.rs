@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::permission::CoverEnd;
-use super::{Access, AccessError, Right, Role, User};
+use super::{Access, AccessError, LoginId, Right, Role, User};
 use crate::kv::{Action, Keys, Lease, Op, Txn, View};
 use crate::types::LeaseId;
 
@@ -19,9 +19,26 @@ pub enum Principal {
     User {
         /// Its name.
         name: Arc<str>,
-        /// The [revision](Access::revision) at which its password was verified; `None` for other credentials.
-        login: Option<u64>,
+        /// `None` unless its credentials stem from a password.
+        login: Option<LoginStamp>,
     },
+}
+
+/// What tells whether a login has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LoginStamp {
+    /// The [revision](Access::revision) at which the password was verified.
+    pub revision: u64,
+    /// `None` if the request has brought the password itself, and below [`LOGOUT_LEVEL`](super::LOGOUT_LEVEL).
+    pub id: Option<LoginId>,
+}
+
+impl LoginStamp {
+    /// Returns the stamp of a password that was verified for one request.
+    #[must_use]
+    pub fn of_password(revision: u64) -> Self {
+        Self { revision, id: None }
+    }
 }
 
 /// What a request needs of its principal while authentication is enabled.
@@ -93,9 +110,10 @@ impl View {
             Principal::User { name, login } => (name, *login),
         };
         let user = match (access.users.get(name), login) {
-            (Some(user), Some(login)) if login < user.password_at.max(access.disabled_at) => {
+            (Some(user), Some(login)) if login.revision < user.password_at.max(access.disabled_at) => {
                 return Err(AccessError::InvalidToken);
             }
+            _ if access.has_logged_out(principal) => return Err(AccessError::InvalidToken),
             (Some(user), _) => user,
             (None, Some(_)) => return Err(AccessError::InvalidToken),
             (None, None) if matches!(need, Need::Root) => return Err(AccessError::UnknownUser),

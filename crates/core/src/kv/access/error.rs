@@ -97,6 +97,14 @@ pub enum AccessError {
     /// Other users' outcomes leave no room for that of a request with an idempotency key.
     #[error("no room to remember the outcome for the idempotency key")]
     TooManyOutcomes,
+    /// Outcomes that must stay for their ten minutes leave no room for another such one.
+    #[error("no room to remember the outcome for the idempotency key for ten minutes")]
+    TooManyPinned,
+    /// Too many logins were ended lately.
+    #[error(
+        "too many logouts within a day: change the password instead, which ends all of the user's logins"
+    )]
+    TooManyLogouts,
     /// A transaction with an idempotency key has too many operations.
     #[error("the outcome is too large to remember for the idempotency key")]
     OutcomeTooLarge,
@@ -150,6 +158,8 @@ impl AccessError {
         Self::OverQuota,
         Self::TooManyLeases,
         Self::TooManyOutcomes,
+        Self::TooManyPinned,
+        Self::TooManyLogouts,
         Self::OutcomeTooLarge,
         Self::ReadOnly,
         Self::Fenced,

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{AccessChange, Declaration, DeclaredUser, Permission, Principal, ROOT, Rights, TenantQuota};
+use super::{
+    AccessChange, Declaration, DeclaredUser, LoginId, LoginStamp, Logout, Permission, Principal, ROOT,
+    Rights, TenantQuota,
+};
 use crate::kv::follow::FollowChange;
 use crate::kv::internal::DELTA_LEVEL;
 use crate::kv::{Action, Command, Condition, Keys, StateRecord, Store, Submission, Txn, Work};
@@ -17,9 +20,7 @@ pub fn submissions(data: &[u8]) {
     let Ok(submission) = Submission::decode(&data) else { return };
     let command = crate::kv::forgotten::without_prefixes(&data);
     // The target `compressed` has those, which have no single encoding.
-    if submission.principal.is_some()
-        && Command::feature_level(&command) != crate::kv::internal::COMPRESSION_LEVEL
-    {
+    if submission.principal.is_some() && !crate::kv::codec::compressed::is_compressed(&command) {
         assert_eq!(submission.encode(), command);
     }
     let is_routine = |change: &AccessChange| match change {
@@ -83,7 +84,7 @@ fn examples() -> Vec<Submission> {
         work: Work::Access(change),
     };
     let put = Submission {
-        principal: Some(Principal::User { name: name().into(), login: Some(3) }),
+        principal: Some(Principal::User { name: name().into(), login: Some(LoginStamp::of_password(3)) }),
         shown: vec![Keys::One("a/k".into())],
         work: Work::Command(Command::from(Txn::put("a/k".into(), "v".into(), Condition::Absent))),
     };
@@ -91,5 +92,9 @@ fn examples() -> Vec<Submission> {
     let grant = Action::Grant { lease: LeaseId(7), ttl_seconds: 60 };
     all.push(Submission { work: Work::Command(grant.into()), ..put.clone() });
     all.insert(2, put);
+    let logout = Logout { user: name(), id: LoginId(9), now: 1, keep_until: 2 };
+    let login = Some(LoginStamp { revision: 99, id: Some(logout.id) });
+    let principal = Some(Principal::User { name: name().into(), login });
+    all.push(Submission { principal, ..by_member(AccessChange::LogOut(logout)) });
     all
 }

@@ -112,7 +112,9 @@ pub fn lost_rights<'a>(before: &'a View, now: &'a View) -> Option<impl Fn(&Princ
         user.is_some_and(|user| user.roles.iter().all(|role| old.roles.shares(&new.roles, role)))
     };
     (now.in_force.narrowed_at > before.access_index()).then_some(move |principal: &Principal| {
-        is_switched || matches!(principal, Principal::User { name, .. } if !is_unchanged(name))
+        is_switched
+            || new.has_logged_out(principal)
+            || matches!(principal, Principal::User { name, .. } if !is_unchanged(name))
     })
 }
 

@@ -11,6 +11,8 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 pub(super) mod in_force;
+mod lease_owner;
+mod logouts;
 mod permission;
 pub(super) mod restored;
 pub(super) mod state;
@@ -20,9 +22,12 @@ mod tests;
 
 pub(super) use by_name::ByName;
 pub use change::{AccessChange, Declaration, DeclaredUser};
-pub use check::{Need, Principal, Requirement, requirements};
+pub use check::{LoginStamp, Need, Principal, Requirement, requirements};
 pub use error::AccessError;
 pub(super) use in_force::InForce;
+pub use lease_owner::LEASE_OWNER_LEVEL;
+pub(super) use logouts::{EndedLogin, Logouts};
+pub use logouts::{LOGOUT_LEVEL, LoginId, Logout};
 pub use permission::{Permission, Right, Rights, Role};
 pub use state::{ACCESS_LEVEL, Access, ROOT, SignerKey, TenantQuota, User};
 pub(super) use state::{EmptyRows, RaisedAlarms};

@@ -1,6 +1,6 @@
 //! Access control in a cluster that is made of another one's data.
 
-use super::Access;
+use super::{Access, Logouts};
 use crate::kv::AccessRecord;
 use crate::types::{LogIndex, Revision};
 
@@ -33,6 +33,7 @@ pub fn without_logins(
     let mut access = old.map_or_else(Access::default, |old| old.decode_access().expect("it was checked"));
     access.revision = first.max(access.revision.saturating_add(1));
     access.disabled_at = access.revision;
+    access.logouts = Logouts::default();
     let warning = access.follow.restore(fences);
     let index = old.map_or(LogIndex(1), AccessRecord::index);
     (AccessRecord::new(&access, index).expect("it has not grown"), warning)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{ByName, Role};
+use super::{ByName, Logouts, Role};
 use crate::kv::follow::FollowState;
 use crate::types::{FeatureLevel, Revision};
 
@@ -38,6 +38,7 @@ pub struct Access {
     pub(in crate::kv) alarms: RaisedAlarms,
     pub(in crate::kv) follow: FollowState,
     pub(in crate::kv) empty_rows: EmptyRows,
+    pub(in crate::kv) logouts: Logouts,
 }
 
 /// The revisions at which an imported etcd has a row without a key, in rising order. They need feature level 8.
@@ -86,6 +87,7 @@ impl Default for Access {
             alarms: RaisedAlarms::default(),
             follow: FollowState::default(),
             empty_rows: EmptyRows::default(),
+            logouts: Logouts::default(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Access control in the state machine: what is checked, what is declared, and what a restart keeps.
 
 mod growth;
+mod logouts;
 
 use std::collections::BTreeSet;
 
@@ -157,6 +158,31 @@ fn a_lease_is_as_protected_as_its_keys() {
 }
 
 #[test]
+fn a_lease_without_keys_is_its_grantors() {
+    let (mut tenants, lease) = (Guarded::tenants(), LeaseId(7));
+    tenants.level = FeatureLevel(11);
+    tenants.by("a", Action::Grant { lease, ttl_seconds: 5 }).unwrap();
+    assert!(tenants.by("b", Action::Revoke(lease)).is_ok(), "members of level 11 apply it");
+
+    tenants.level = LEASE_OWNER_LEVEL;
+    for grantor in [ROOT, "a"] {
+        tenants.by(grantor, Action::Grant { lease, ttl_seconds: 5 }).unwrap();
+        let attach = put("b/1", "v").with_lease(lease);
+        assert_eq!(tenants.by("b", Action::Revoke(lease)), Err(PermissionDenied));
+        assert_eq!(tenants.by("b", attach.clone()), Err(PermissionDenied));
+        assert_eq!(tenants.by("b", of_ops([Op::Txn(attach.into())])), Err(PermissionDenied));
+        tenants.by(ROOT, Action::Revoke(lease)).unwrap();
+    }
+
+    tenants.by("a", Action::Grant { lease, ttl_seconds: 5 }).unwrap();
+    tenants.by("a", put("a/1", "v").with_lease(lease)).unwrap();
+    assert!(tenants.by("w", put("a/2", "v").with_lease(lease)).is_ok(), "users who share its keys share it");
+    tenants.by("a", of_ops([Op::Delete(Keys::prefix(b"a/"))])).unwrap();
+    assert_eq!(tenants.by("w", Action::Revoke(lease)), Err(PermissionDenied));
+    tenants.by("a", Action::Revoke(lease)).unwrap();
+}
+
+#[test]
 fn a_login_ends_with_its_password_its_user_and_authentication() {
     let recreate = vec![Change::DeleteUser("a".into()), Change::AddUser("a".into(), Some("hash".into()))];
     for (changes, expected) in [
@@ -167,7 +193,10 @@ fn a_login_ends_with_its_password_its_user_and_authentication() {
         (vec![Change::Disable, Change::Enable], Err(InvalidToken)),
     ] {
         let mut tenants = Guarded::tenants();
-        let login = Principal::User { name: "a".into(), login: Some(tenants.store.access().revision()) };
+        let login = Principal::User {
+            name: "a".into(),
+            login: Some(LoginStamp::of_password(tenants.store.access().revision())),
+        };
         for change in changes.clone() {
             tenants.change(change).unwrap();
         }
@@ -362,8 +391,11 @@ proptest! {
 #[test]
 fn a_change_of_access_is_recognized_whoever_makes_it() {
     use crate::wall_time::{WallTime, with_time};
-    let logged_in = Principal::User { name: "a".into(), login: Some(64) };
-    for principal in [None, Some(Principal::Member), Some(user("a")), Some(logged_in)] {
+    let logged_in =
+        |id| Some(Principal::User { name: "a".into(), login: Some(LoginStamp { revision: 64, id }) });
+    for principal in
+        [None, Some(Principal::Member), Some(user("a")), logged_in(None), logged_in(Some(LoginId(64)))]
+    {
         for (work, expected) in
             [(Work::Access(Change::Enable), true), (Work::Command(put("k", "v").into()), false)]
         {

@@ -3,10 +3,10 @@
 //! | part | bytes |
 //! | --- | --- |
 //! | submission | 1 version (3), principal, list of the keys that are shown, then a command or: 1 kind (64), change |
-//! | principal | 1 kind: anonymous (0); member (1); user (2): text, optional 8 login |
+//! | principal | 1 kind: anonymous (0); member (1); user (2): text, optional 8 revision of the login; from level 12, user with a token (3): text, 8 revision, 8 ID of the login |
 //! | change | 1 kind, from 1 in the order of [`AccessChange`], then its fields |
 //! | declaration | optional 1 enabled; lists of text, optional hash and list of roles; of text and list of permissions; of text and quota |
-//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers; a list of 8 alarm if it is not empty; the state of `follow.rs` if there is one; 4 mark and a list of 8 revision if there are empty rows |
+//! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers; a list of 8 alarm if it is not empty; the state of `follow.rs` if there is one; 4 mark and a list of 8 revision if there are empty rows; the list of `logouts.rs` if it is not empty |
 //! | user | text, optional hash, list of roles, 8 revision of the password, 1 declared |
 //! | role | text, list of permissions, 1 declared |
 //! | permission | 1 read (0), write (1) or both (2), keys |
@@ -23,13 +23,14 @@ use bytes::{BufMut, Bytes};
 
 use super::compressed::{decode_entry, outline, outline_bytes};
 use super::follow::{EMPTY_ROWS_MARK, STATE_MARK};
+use super::logouts::LOGOUTS_MARK;
 use super::{
     CommandError, Malformed, Undecodable, UnknownKind, VERSION, decode_command, length, outcome_bytes, take,
     take_bytes, take_u32, take_u64,
 };
 use crate::kv::access::{
-    Access, AccessChange, AccessError, ByName, Declaration, DeclaredUser, Permission, Principal,
-    RaisedAlarms, Rights, Role, SignerKey, TenantQuota, User,
+    Access, AccessChange, AccessError, ByName, Declaration, DeclaredUser, LoginId, LoginStamp, Permission,
+    Principal, RaisedAlarms, Rights, Role, SignerKey, TenantQuota, User,
 };
 use crate::kv::digest::digest_outcome;
 use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
@@ -37,6 +38,11 @@ use crate::types::{LogIndex, LogTime};
 
 pub(super) const SUBMISSION: u8 = 3;
 const CHANGE: u8 = 64;
+/// The kinds of [`Principal`].
+const ANONYMOUS: u8 = 0;
+const MEMBER: u8 = 1;
+const USER: u8 = 2;
+const USER_WITH_TOKEN: u8 = 3;
 /// Longer than any idempotency key.
 const STATE_TAG: &[u8; IdempotencyKey::BYTES_MAX + 1] =
     b"kuberaft access control, version 1: users, roles, tenant quotas.\n";
@@ -110,14 +116,21 @@ pub(super) fn sets_memory_quota(data: &[u8]) -> bool {
     matches!(change_of(data), Some([18, ..]))
 }
 
+/// Returns whether the entry names or ends a login.
+pub(super) fn has_login_id(data: &[u8]) -> bool {
+    matches!(outline_bytes(data), [SUBMISSION, USER_WITH_TOKEN, ..])
+        || matches!(change_of(data), Some([22, ..]))
+}
+
 fn change_of(data: &[u8]) -> Option<&[u8]> {
     fn after_text(rest: &[u8]) -> Option<&[u8]> {
         let (length, rest) = rest.split_first_chunk()?;
         rest.get(u32::from_le_bytes(*length) as usize..)
     }
     let after_principal = match outline_bytes(data) {
-        [SUBMISSION, 0 | 1, rest @ ..] => Some(rest),
-        [SUBMISSION, 2, user @ ..] => match after_text(user) {
+        [SUBMISSION, ANONYMOUS | MEMBER, rest @ ..] => Some(rest),
+        [SUBMISSION, USER_WITH_TOKEN, user @ ..] => after_text(user).and_then(|login| login.get(8 + 8..)),
+        [SUBMISSION, USER, user @ ..] => match after_text(user) {
             Some([0, rest @ ..]) => Some(rest),
             login => login.and_then(|login| login.get(1 + 8..)),
         },
@@ -159,10 +172,11 @@ impl AccessRecord {
     /// The state is too large.
     pub fn new(access: &Access, index: LogIndex) -> Result<Self, AccessError> {
         let record = Self::of_any_size(access, index);
-        // Users that fill the record must not keep a promotion from being recorded.
-        let mut follow = Vec::new();
-        access.follow.write(&mut follow);
-        if record.0.key.len() - follow.len() > STATE_BYTES_MAX {
+        // Users that fill the record must not keep a promotion or a logout from being recorded. Both have their own limits.
+        let mut exempt = Vec::new();
+        access.follow.write(&mut exempt);
+        access.logouts.write(&mut exempt);
+        if record.0.key.len() - exempt.len() > STATE_BYTES_MAX {
             Err(AccessError::TooLarge)
         } else {
             Ok(record)
@@ -333,14 +347,14 @@ fields!(Access {
     signers,
     alarms,
     follow,
-    empty_rows
+    empty_rows,
+    logouts
 });
 fields!(User { password_hash, roles, password_at, is_declared });
 fields!(Permission { rights, keys });
 fields!(TenantQuota { prefix, bytes_max, keys_max });
 fields!(Declaration { is_enabled, users, roles, quotas });
 fields!(DeclaredUser { password_hash, roles });
-variants!(Principal { 0 => Anonymous, 1 => Member, 2 => User { name, login } });
 variants!(Rights { 0 => Read, 1 => Write, 2 => ReadWrite });
 variants!(Keys { 0 => One(key), 1 => From(key), 2 => Range { from, to } });
 variants!(AccessChange {
@@ -365,7 +379,45 @@ variants!(AccessChange {
     19 => Follow(change),
     20 => FollowAbridged(revision),
     21 => RevokeEmptyLeases(seconds),
+    22 => LogOut(logout),
 });
+
+impl Field for Principal {
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Anonymous => out.put_u8(ANONYMOUS),
+            Self::Member => out.put_u8(MEMBER),
+            Self::User { name, login: Some(LoginStamp { revision, id: Some(id) }) } => {
+                out.put_u8(USER_WITH_TOKEN);
+                name.write(out);
+                revision.write(out);
+                id.write(out);
+            }
+            Self::User { name, login } => {
+                out.put_u8(USER);
+                name.write(out);
+                login.map(|login| login.revision).write(out);
+            }
+        }
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        match take(rest)? {
+            [ANONYMOUS] => Ok(Self::Anonymous),
+            [MEMBER] => Ok(Self::Member),
+            [USER] => {
+                let name = Field::read(rest)?;
+                Ok(Self::User { name, login: Option::<u64>::read(rest)?.map(LoginStamp::of_password) })
+            }
+            [USER_WITH_TOKEN] => {
+                let name = Field::read(rest)?;
+                let login = LoginStamp { revision: take_u64(rest)?, id: Some(LoginId::read(rest)?) };
+                Ok(Self::User { name, login: Some(login) })
+            }
+            [_] => Err(UnknownKind),
+        }
+    }
+}
 
 /// It takes no bytes while it is empty.
 impl Field for RaisedAlarms {
@@ -376,7 +428,9 @@ impl Field for RaisedAlarms {
     }
 
     fn read(rest: &mut Bytes) -> Decoded<Self> {
-        if rest.is_empty() || rest.starts_with(&STATE_MARK) || rest.starts_with(&EMPTY_ROWS_MARK) {
+        if rest.is_empty()
+            || [STATE_MARK, EMPTY_ROWS_MARK, LOGOUTS_MARK].iter().any(|mark| rest.starts_with(mark))
+        {
             return Ok(Self::default());
         }
         let members: Vec<u64> = Field::read(rest)?;

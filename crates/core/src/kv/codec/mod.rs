@@ -54,6 +54,7 @@
 mod access;
 pub(super) mod compressed;
 mod follow;
+mod logouts;
 mod txn;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -187,6 +188,7 @@ impl Command {
     #[must_use]
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
+            _ if access::has_login_id(data) => super::access::LOGOUT_LEVEL,
             _ if bound_of(data).is_some() => BOUND_LEVEL,
             _ if compressed::is_compressed(data) => COMPRESSION_LEVEL,
             _ if access::revokes_empty_leases(data) => super::access::state::DELTA_LEVEL,

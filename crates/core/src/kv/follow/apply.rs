@@ -23,6 +23,7 @@ impl View {
                 AccessChange::Follow(_)
                     | AccessChange::FollowAbridged(_)
                     | AccessChange::TrustSigner(_)
+                    | AccessChange::LogOut(_)
                     | AccessChange::SetMemoryQuota(_)
                     | AccessChange::ClearAlarm(_)
             ),

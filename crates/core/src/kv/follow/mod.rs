@@ -199,6 +199,7 @@ impl Access {
             alarms: self.alarms.clone(),
             follow: self.follow.clone(),
             empty_rows: self.empty_rows.clone(),
+            logouts: self.logouts.clone(),
             ..source.clone()
         };
         let disabled_at =

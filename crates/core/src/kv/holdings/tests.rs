@@ -1,5 +1,7 @@
 //! The limits on leases and outcomes, and that records restore what apply decided.
 
+mod pinned;
+
 use super::*;
 use crate::kv::access::{AccessChange, Declaration, DeclaredUser, Permission, ROOT, Rights};
 use crate::kv::internal::{SubmitError, stored_bytes};
@@ -14,6 +16,8 @@ struct Shared {
     level: FeatureLevel,
     index: u64,
     time: u64,
+    /// Its writes come with a current bound.
+    is_bounded: bool,
     written: Vec<StateRecord>,
 }
 
@@ -26,6 +30,13 @@ fn txn(ops: usize) -> Txn {
 
 impl Shared {
     fn new(level: FeatureLevel, is_enabled: bool) -> Self {
+        let mut this = Self { level, ..Self::default() };
+        this.declare(is_enabled);
+        this.act(ROOT, Action::SetQuota(1 << 20)).unwrap();
+        this
+    }
+
+    fn declare(&mut self, is_enabled: bool) {
         let holder = |role: &str| DeclaredUser { password_hash: None, roles: [role.to_owned()].into() };
         let users = (0..200).map(|user| (user.to_string(), holder("all")));
         let all = Permission { rights: Rights::ReadWrite, keys: Keys::From("a".into()) };
@@ -35,10 +46,7 @@ impl Shared {
             roles: [("all".into(), vec![all])].into(),
             ..Declaration::default()
         };
-        let mut this = Self { level, ..Self::default() };
-        this.submit(ROOT, Work::Access(AccessChange::Declare(declaration.into()))).unwrap();
-        this.act(ROOT, Action::SetQuota(1 << 20)).unwrap();
-        this
+        self.submit(ROOT, Work::Access(AccessChange::Declare(declaration.into()))).unwrap();
     }
 
     fn submit(&mut self, user: &str, work: Work) -> Result<Revision, AccessError> {
@@ -46,7 +54,8 @@ impl Shared {
         let principal = Some(Principal::User { name: user.into(), login: None });
         let (at, time, before) = (LogIndex(self.index), LogTime(self.time), self.store.revision());
         let submission = Submission { principal, shown: Vec::new(), work };
-        let answer = self.store.execute(self.level, at, time, submission, &mut self.written);
+        let bound = self.is_bounded.then_some(at.prev());
+        let answer = self.store.execute_bounded(self.level, at, time, submission, bound, &mut self.written);
         let Err(SubmitError::Denied { refusal, .. }) = answer else { return Ok(answer.unwrap().revision) };
         assert_eq!(self.store.revision(), before);
         Err(refusal)
@@ -195,7 +204,14 @@ impl Shared {
         let principal = Some(Principal::User { name: user.into(), login: None });
         let submission = Submission { principal, ..command.into() };
         let (at, time) = (LogIndex(self.index + 1), LogTime(self.time));
-        crate::kv::internal::may_be_forgotten(&self.store, at, time, &submission, LogIndex(bound))
+        crate::kv::forgotten::may_be_forgotten(
+            &self.store,
+            self.level,
+            at,
+            time,
+            &submission,
+            LogIndex(bound),
+        )
     }
 
     /// Leaves further users the least share.

@@ -268,7 +268,7 @@ fn a_write_after_a_batch_has_expired_frees_only_its_share() {
     for number in 0..5_000 {
         journal.apply(number, request(number)).unwrap();
     }
-    let in_memory = |journal: &Journal| journal.store.outcomes.by_key.sum();
+    let in_memory = |journal: &Journal| journal.store.outcomes.evictable.by_key.sum();
     // The last thousand still count.
     journal.apply(3_999 + REMEMBERED_MICROS, request(5_000)).unwrap();
     assert_eq!((journal.outcomes(), in_memory(&journal)), (1_001, 5_000));
@@ -276,7 +276,7 @@ fn a_write_after_a_batch_has_expired_frees_only_its_share() {
     let view = journal.store.view();
     let equal = restored(view.revision(), view.state_records());
     let figures = |store: &Store| {
-        let outcomes = &store.outcomes;
+        let outcomes = &store.outcomes.evictable;
         let nobody = OutcomeScope::default();
         (
             store.hash(),
@@ -303,7 +303,7 @@ fn a_search_finds_each_boundary() {
         journal.at.0 += mix(number) % (1 << (number % 20));
         journal.apply(number, named(&number.to_string(), delete("a"))).unwrap();
     }
-    let outcomes = &journal.store.outcomes;
+    let outcomes = &journal.store.outcomes.evictable;
     for kept in 0..=200 {
         let by_age = outcomes.end_of_expired(LogTime(REMEMBERED_MICROS + 199 - kept));
         let by_size = outcomes.end_of_excess(kept * OUTCOME_BYTES_MIN + 1);

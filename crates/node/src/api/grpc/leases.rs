@@ -35,7 +35,7 @@ impl Call {
     ) -> Result<LeaseRevokeResponse, Status> {
         let LeaseRevokeRequest { id } = request;
         let (revision, _) =
-            self.service.leasing().revoke(&self.permit, keys::lease_id(id), self.deadline()).await?;
+            self.service.leasing().revoke(&self.permit, keys::lease_id(id), None, self.deadline()).await?;
         Ok(LeaseRevokeResponse { header: self.header(revision)? })
     }
 

@@ -152,7 +152,9 @@ fn access(refusal: AccessError, detail: &str) -> Status {
         AccessError::PermissionNotGranted => (FailedPrecondition, "permission is not granted to the role"),
         AccessError::OverQuota => NO_SPACE,
         AccessError::Fenced => (Code::DataLoss, "corrupt cluster"),
-        AccessError::TooManyLeases | AccessError::TooManyOutcomes => (Code::ResourceExhausted, detail),
+        AccessError::TooManyLeases | AccessError::TooManyOutcomes | AccessError::TooManyPinned => {
+            (Code::ResourceExhausted, detail)
+        }
         _ => (FailedPrecondition, detail),
     })
 }

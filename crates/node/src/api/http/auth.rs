@@ -73,6 +73,13 @@ pub(super) async fn login(call: &Call, request: Request) -> HttpResult {
     }))
 }
 
+/// `POST /v1/auth/logout`.
+pub(super) async fn logout(call: &Call, request: Request) -> HttpResult {
+    let deadline = deadline(call, &request)?;
+    call.service.access().log_out(&call.permit, token_in(request.headers()), deadline).await?;
+    Ok(json(&json!({})))
+}
+
 /// `POST /v1/auth/check`.
 pub(super) async fn check(call: &Call, request: Request) -> HttpResult {
     let (CheckRequest { permission: asked, user }, deadline) = body(call, request).await?;
@@ -184,8 +191,12 @@ pub(super) async fn declare(call: &Call, request: Request) -> HttpResult {
 /// Returns the login of a request's token, if its client has asked for a successor and one is due.
 pub(super) fn ageing_token(call: &Call, headers: &HeaderMap) -> Option<Login> {
     headers.get(X_TOKEN)?;
-    let token = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?.1;
-    call.service.access().ageing_login(&call.permit, token)
+    call.service.access().ageing_login(&call.permit, token_in(headers)?)
+}
+
+/// As in etcd, a token may come without the name of a scheme.
+fn token_in(headers: &HeaderMap) -> Option<&str> {
+    headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_whitespace().next_back()
 }
 
 /// The response stands if no token can be issued, and the next request asks again.

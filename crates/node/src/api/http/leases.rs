@@ -5,7 +5,7 @@ use kuberaft_types::internal::shown_name;
 
 use super::json::{json, json_held, parse, read_json};
 use super::problem::ProblemKinds;
-use super::query::Parameters;
+use super::query::{Parameters, parse_idempotency_key};
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::internal::RevokedLeases;
@@ -83,8 +83,9 @@ pub(super) async fn renew(call: &Call, request: Request) -> HttpResult {
 pub(super) async fn revoke(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
+    let idempotency_key = parse_idempotency_key(request.headers())?;
     let (revision, deleted) =
-        call.service.leasing().revoke(&call.permit, lease_of(&request)?, deadline).await?;
+        call.service.leasing().revoke(&call.permit, lease_of(&request)?, idempotency_key, deadline).await?;
     Ok(json(&DeletedReport { revision, deleted }))
 }
 

@@ -113,6 +113,7 @@ pub(super) const FOR_CLIENTS: &[Route] = &[
     route("PUT", "/v1/archive/progress", Report, later!(snapshot::progress)),
     route(GET, AUTH, Optional, later!(auth::whoami)),
     route("POST", "/v1/auth/login", Nothing, later!(auth::login)).named(AUTH),
+    route("POST", "/v1/auth/logout", User, later!(auth::logout)).named(AUTH),
     route("POST", "/v1/auth/check", User, later!(auth::check)).named(AUTH),
     route(GET, "/v1/auth/users", User, later!(auth::users)).named(AUTH),
     route(GET, "/v1/auth/roles", User, later!(auth::roles)).named(AUTH),

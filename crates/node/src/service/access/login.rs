@@ -10,11 +10,12 @@ use tokio::time::{Instant, timeout_at};
 use super::AccessOps;
 use super::administrators::Caller;
 use crate::credentials::{AccountRefusal, Busy, Jws, Login, SignedToken, TokenKind, unix_seconds};
-use crate::kv::access::{AccessChange, AccessError, Principal, User};
+use crate::kv::access::{AccessChange, AccessError, LOGOUT_LEVEL, LoginId, LoginStamp, Principal, User};
 use crate::kv::internal::{is_ahead_of_restored, user_named};
 use crate::ledger::{ConnectionAccount, Holder, Resource};
 use crate::service::audit::{AuditLevel, Subject};
 use crate::service::permit::AuthMethod;
+use crate::service::random::random_id;
 use crate::service::{ErrorCode, Permit, RequestError};
 use crate::types::Password;
 
@@ -46,15 +47,6 @@ type Identified = Result<(Principal, AuthMethod), RequestError>;
 
 fn invalid_token(why: impl std::fmt::Display) -> RequestError {
     RequestError::refused(AccessError::InvalidToken, why)
-}
-
-fn identity_of(Login { name, kind, revision, .. }: Login) -> (Principal, AuthMethod) {
-    let method = match kind {
-        TokenKind::Password => AuthMethod::Token,
-        TokenKind::Jwt => AuthMethod::Jwt,
-        TokenKind::ServiceAccount => AuthMethod::ServiceAccount,
-    };
-    (Principal::User { name, login: revision }, method)
 }
 
 impl AccessOps {
@@ -96,17 +88,42 @@ impl AccessOps {
     }
 
     async fn authenticate_token(&self, permit: &Permit, token: &str, deadline: Instant) -> Identified {
-        if let Some(login) =
-            self.auth.tokens.get(token, unix_seconds(), self.auth.settings.token_ttl.as_secs())
-        {
-            return Ok(identity_of(login));
+        if let Some(login) = self.verified_login(token) {
+            return self.identity_of(token, login);
         }
         if self.auth.members_token().is_some_and(|is_members| is_members(token)) {
             return Ok((Principal::Member, AuthMethod::MembersSecret));
         }
         let login = Box::pin(self.verify_token(permit, token, deadline)).await?;
         self.auth.tokens.add(token, &login, unix_seconds());
-        Ok(identity_of(login))
+        self.identity_of(token, login)
+    }
+
+    /// Returns what a token says, if this member has verified it and it has not expired. That counts as a use.
+    pub(super) fn verified_login(&self, token: &str) -> Option<Login> {
+        self.auth.tokens.get(token, unix_seconds(), self.auth.settings.token_ttl.as_secs())
+    }
+
+    fn identity_of(&self, token: &str, Login { name, kind, revision, id, .. }: Login) -> Identified {
+        let id = id.filter(|_| self.can_end_logins());
+        if let Some(id) = id
+            && self.local.handle()?.access().access().is_logged_out(id)
+        {
+            // Otherwise these attempts would extend the token until its logout is no longer kept.
+            self.auth.tokens.remove(token);
+            return Err(invalid_token("it was logged out"));
+        }
+        let method = match kind {
+            TokenKind::Password => AuthMethod::Token,
+            TokenKind::Jwt => AuthMethod::Jwt,
+            TokenKind::ServiceAccount => AuthMethod::ServiceAccount,
+        };
+        Ok((Principal::User { name, login: revision.map(|revision| LoginStamp { revision, id }) }, method))
+    }
+
+    /// Whether all members understand the ID of a login, in tokens and in entries.
+    pub(super) fn can_end_logins(&self) -> bool {
+        self.local.handle().is_ok_and(|replica| replica.feature_level() >= LOGOUT_LEVEL)
     }
 
     async fn verify_token(
@@ -193,7 +210,8 @@ impl AccessOps {
                 verified = self.verify_password(permit, name, password, deadline).await;
             }
         }
-        Ok((Principal::User { name: name.into(), login: Some(verified?) }, AuthMethod::Password))
+        let login = Some(LoginStamp::of_password(verified?));
+        Ok((Principal::User { name: name.into(), login }, AuthMethod::Password))
     }
 
     /// Returns the auth revision at which `password` is this user's.
@@ -251,12 +269,15 @@ impl AccessOps {
         self.local.oversight.check_fit_to_write()?;
         self.latest(deadline).await?;
         let revision = self.verify_password(permit, name, password, deadline).await?;
-        let (mut permit, user) =
-            (permit.clone(), Principal::User { name: name.into(), login: Some(revision) });
+        let (mut permit, user) = (
+            permit.clone(),
+            Principal::User { name: name.into(), login: Some(LoginStamp::of_password(revision)) },
+        );
         permit.holder = self.claim(&user, permit.connection.as_ref());
         self.audit.await_room(&permit, deadline).await?;
+        let id = LoginId(random_id()?);
         let line = self.audit.begin(&permit, AuditLevel::All, Subject::Login(name));
-        let issued = self.issue_token(name, revision, deadline).await;
+        let issued = self.issue_token(name, revision, id, deadline).await;
         line.end(issued.as_ref().map(|_| None));
         issued
     }
@@ -273,24 +294,28 @@ impl AccessOps {
         (login.expires.saturating_sub(now) < ttl_seconds - ttl_seconds / 10).then_some(login)
     }
 
-    /// Returns a token with a new expiry. It keeps the auth revision, so a change of the password ends it too.
+    /// Returns a token with a new expiry. It keeps the auth revision and the ID, so a new password or a logout ends it too.
     pub(crate) async fn issue_successor(&self, login: &Login, deadline: Instant) -> Option<String> {
         // The first token of a process needs a write, for which a response that is ready must not wait long.
         let deadline = deadline.min(Instant::now() + SUCCESSOR_WAIT_MAX);
-        timeout_at(deadline, self.issue_token(&login.name, login.revision?, deadline)).await.ok()?.ok()
+        timeout_at(deadline, self.issue_token(&login.name, login.revision?, login.id?, deadline))
+            .await
+            .ok()?
+            .ok()
     }
 
     async fn issue_token(
         &self,
         name: &str,
         revision: u64,
+        id: LoginId,
         deadline: Instant,
     ) -> Result<String, RequestError> {
         if let Some(jwt) = self.auth.settings.jwt.clone() {
             // An RSA signature takes a millisecond.
             let name = name.to_owned();
             let token =
-                spawn_blocking(move || jwt.issue(&name, revision, unix_seconds())).await.ok().flatten();
+                spawn_blocking(move || jwt.issue(&name, revision, id, unix_seconds())).await.ok().flatten();
             return Ok(token.ok_or(AccessError::VerifyOnly)?);
         }
         let (replica, key) = (self.local.handle()?, self.auth.signer.key());
@@ -305,6 +330,7 @@ impl AccessOps {
         }
         // The clock counts whole seconds, of which the present one has begun.
         let expires = unix_seconds().saturating_add(self.auth.settings.token_ttl.as_secs()).saturating_add(1);
-        Ok(self.auth.signer.issue(replica.identity().0, name, revision, expires))
+        let login = LoginStamp { revision, id: self.can_end_logins().then_some(id) };
+        Ok(self.auth.signer.issue(replica.identity().0, name, login, expires))
     }
 }

@@ -3,6 +3,7 @@
 pub(super) mod administrators;
 mod authorize;
 pub(super) mod login;
+mod logout;
 
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;

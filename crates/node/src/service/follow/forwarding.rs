@@ -219,7 +219,7 @@ impl FollowOps {
                 return Ok(result);
             }
         }
-        self.proposals.propose(permit, submission.encode(), deadline).await
+        self.proposals.propose(permit, self.proposals.bounded(permit, submission.encode()), deadline).await
     }
 
     /// etcd's API has no idempotency keys. To forward a write at most once, the key is used up here, by a request that nothing equals.
@@ -241,7 +241,8 @@ impl FollowOps {
         let unique = Txn { failure: (0..u64::BITS).map(spelled).collect(), ..Txn::default() };
         let work = Work::Command(Command { action: unique.into(), idempotency_key });
         let claim = Submission { principal: Some(permit.principal.clone()), shown: Vec::new(), work };
-        let claimed = self.proposals.propose(permit, claim.encode(), deadline).await;
+        let claimed =
+            self.proposals.propose(permit, self.proposals.bounded(permit, claim.encode()), deadline).await;
         permit.trace.enter(RequestStage::Source);
         match claimed {
             Err(error) if error.code() == ErrorCode::IdempotencyConflict => {

@@ -27,7 +27,6 @@ use super::proposals::compression::{compressed, may_compress};
 use super::{ErrorCode, Permit, RequestError, RequestFailure};
 use crate::driver::StoreGuard;
 use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
-use crate::kv::internal::{BOUND_LEVEL, with_bound};
 use crate::kv::{
     Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnLimits,
     TxnResult, View, Work,
@@ -119,11 +118,7 @@ impl KeyOps {
             if self.local.handle().is_ok_and(|replica| may_compress(&self.local.rules, replica, &encoded)) {
                 encoded = Box::pin(compressed(encoded)).await;
             }
-            if let Some(bound) = permit.bound
-                && self.local.handle().is_ok_and(|replica| replica.feature_level() >= BOUND_LEVEL)
-            {
-                encoded = with_bound(bound, &encoded);
-            }
+            encoded = self.proposals.bounded(permit, encoded);
             self.proposals.propose(permit, encoded.clone(), deadline).await
         };
         match written {

@@ -5,8 +5,8 @@ use kuberaft_types::internal::shown_name;
 use super::ProposalOps;
 use crate::kv::access::{AccessError, Principal};
 use crate::kv::internal::{
-    HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, SubmitError, leases_of_user,
-    outcomes_of_user, user_named,
+    HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, PINNED_BYTES_MAX, SubmitError,
+    leases_of_user, outcomes_of_user, pinned_of_user, user_named,
 };
 use crate::kv::{TxnError, View};
 use crate::service::local::space::quotas;
@@ -50,6 +50,23 @@ impl ProposalOps {
                 format!(
                     "user \"{name}\" holds {held} bytes of outcomes, its limit is {limit}, and all users share \
                      {OUTCOMES_BYTES_MAX}. Each expires after ten minutes"
+                )
+            }
+            (AccessError::TooManyPinned, principal) => {
+                let store = self.local.handle().ok()?.store()?;
+                let share = match principal {
+                    Principal::User { name, .. } if store.access().is_enabled() => {
+                        let Holding { held, limit } = pinned_of_user(&store, name);
+                        format!(
+                            "user \"{}\" holds {held} bytes of such outcomes, its limit is {limit}, and ",
+                            shown_name(name)
+                        )
+                    }
+                    _ => String::new(),
+                };
+                format!(
+                    "{share}all clients share {PINNED_BYTES_MAX} bytes. Wait until some expire, or send the header \
+                     `X-Kuberaft-Applied` with every attempt, as `Store` does"
                 )
             }
             _ => return None,

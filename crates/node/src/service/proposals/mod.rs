@@ -17,8 +17,8 @@ use super::time::left;
 use super::{ErrorCode, Permit, RequestError};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Refusal, RefusalReason, WriteOutcome};
-use crate::kv::access::{ACCESS_LEVEL, AccessChange};
-use crate::kv::internal::{COMPRESSION_LEVEL, SubmitError};
+use crate::kv::access::{ACCESS_LEVEL, AccessChange, LOGOUT_LEVEL};
+use crate::kv::internal::{BOUND_LEVEL, COMPRESSION_LEVEL, SubmitError, with_bound};
 use crate::kv::{Command, Submission, TxnError, TxnResult, Work};
 use crate::traffic::RequestStage;
 use crate::types::Revision;
@@ -33,6 +33,18 @@ pub(crate) struct ProposalOps {
 }
 
 impl ProposalOps {
+    /// Adds the bound of `permit` to an encoded write, if it has one and all members understand that.
+    pub(super) fn bounded(&self, permit: &Permit, encoded: Bytes) -> Bytes {
+        match permit.bound {
+            Some(bound)
+                if self.local.handle().is_ok_and(|replica| replica.feature_level() >= BOUND_LEVEL) =>
+            {
+                with_bound(bound, &encoded)
+            }
+            _ => encoded,
+        }
+    }
+
     /// Proposes what is encoded and within the limits. The entry itself names the principal that apply checks.
     pub(crate) async fn propose(
         &self,
@@ -60,7 +72,9 @@ impl ProposalOps {
                     },
                 ) => match Command::feature_level(&encoded) {
                     COMPRESSION_LEVEL => encoded = uncompressed(&encoded).ok_or(refusal)?,
-                    ACCESS_LEVEL if replica.feature_level() >= ACCESS_LEVEL => {
+                    needed @ (ACCESS_LEVEL | BOUND_LEVEL | LOGOUT_LEVEL)
+                        if replica.feature_level() >= needed =>
+                    {
                         Box::pin(sleep(Backoff::LEADER.first())).await;
                     }
                     _ => return Err(refusal.into()),

@@ -100,7 +100,12 @@ impl Claim {
         let bound = self.writer.queues.local.handle()?.status().applied_index;
         let pending =
             self.pending.insert(PendingWrite { command: Command { action, idempotency_key }, bound });
-        let result = self.writer.write(&pending.command, None).await;
+        // With a bound, it does not compete for the room of pinned outcomes, which another client may have filled.
+        let mut result = self.writer.write(&pending.command, Some(bound)).await;
+        if result.as_ref().is_err_and(|error| error.failure == RequestFailure::Forgotten) {
+            // This was the first attempt, so nothing was forgotten.
+            result = self.writer.write(&pending.command, None).await;
+        }
         if !result.as_ref().is_err_and(|error| error.outcome == WriteOutcome::Unknown) {
             self.pending = None;
         }

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use super::MemoryReplica;
 use crate::driver::messages::{Callers, Request, WriteReply};
 use crate::driver::{Refusal, RefusalReason, RoleName};
-use crate::kv::internal::{StateMachine, SubmitError, bound_of, may_be_forgotten};
+use crate::kv::internal::bound_of;
 use crate::kv::{Action, Command, Op, OpResult, Submission, Txn, TxnResult, View, Work};
 use crate::raft::FEATURE_LEVEL;
 use crate::types::{IdempotencyKey, LogIndex, LogTime, NodeId, Term};
@@ -86,14 +86,16 @@ impl MemoryCluster {
         self.log.push(MemoryEntry { time: log_time(now), bound: None, submission });
     }
 
-    /// Fills the room for outcomes, so that all earlier ones are forgotten.
+    /// Fills the room for outcomes, so that all earlier ones that can be evicted are forgotten.
     pub fn flood_outcomes(&mut self, now: Duration) {
         // Nested transactions count most for the least work.
         let txn = Txn { success: vec![Op::Txn(Box::default()); 5_000].into(), ..Txn::default() };
         for _ in 0..70 {
             let idempotency_key = IdempotencyKey::new(format!("flood-{}", self.log.len())).ok();
             let submission = Command { action: txn.clone().into(), idempotency_key }.into();
-            self.log.push(MemoryEntry { time: log_time(now), bound: None, submission });
+            // Without a bound it would be pinned, and could take only a part of the room.
+            let bound = Some(LogIndex(self.log.len() as u64 + 1));
+            self.log.push(MemoryEntry { time: log_time(now), bound, submission });
         }
     }
 
@@ -200,10 +202,7 @@ impl MemoryMember {
             // The status counts a first entry that is not in the log.
             let (level, index) = (handle.feature_level(), LogIndex(at as u64 + 2));
             let mut result = store.change(|store| {
-                if bound.is_some_and(|bound| may_be_forgotten(store, index, *time, submission, bound)) {
-                    return Err(SubmitError::Forgotten);
-                }
-                store.execute(level, index, *time, submission.clone(), &mut Vec::new())
+                store.execute_bounded(level, index, *time, submission.clone(), *bound, &mut Vec::new())
             });
             if rereads
                 && let Work::Command(Command { action: Action::Txn(txn), idempotency_key: Some(name) }) =

@@ -128,7 +128,7 @@ impl Replay {
     ) -> CheckResult {
         // A node that meets what it cannot apply stops.
         let Ok(submission) = Submission::decode(data) else { return Ok(()) };
-        let refusal = self.permissions.take(entry.index, &submission, &self.model);
+        let refusal = self.permissions.take(self.level, entry.index, &submission, &self.model);
         let Work::Command(command) = submission.work else { return Ok(()) };
         let digest = if submission.principal.is_some() || Command::feature_level(data) == COMPRESSION_LEVEL {
             command_digest(&command.encode())
@@ -142,6 +142,7 @@ impl Replay {
         } else {
             now.map_or(Ok(()), |now| self.check_leases(&command.action, now))?;
             let answer = self.model.apply(entry.index, entry.time, &command);
+            self.permissions.note_grants(self.level, submission.principal.as_ref(), &self.model);
             if let Some(now) = now {
                 self.note_leases(entry.index, now);
             }

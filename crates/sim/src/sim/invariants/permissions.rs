@@ -4,11 +4,15 @@
 //! begin or end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::{CheckResult, Invariants, broken};
-use crate::kv::access::{AccessChange, AccessError, Permission, Principal, ROOT, Right, Rights};
+use crate::kv::access::{
+    AccessChange, AccessError, LEASE_OWNER_LEVEL, Permission, Principal, ROOT, Right, Rights,
+};
+use crate::kv::internal::HOLDINGS_LEVEL;
 use crate::kv::{Action, Keys, Model, Op, Submission, Txn, Work};
-use crate::types::{LeaseId, LogIndex};
+use crate::types::{FeatureLevel, LeaseId, LogIndex};
 
 pub(super) const RULE: &str = "permissions hold";
 
@@ -16,6 +20,8 @@ pub(super) const RULE: &str = "permissions hold";
 pub(super) struct PermissionHistory {
     states: BTreeMap<LogIndex, Grants>,
     probes: Vec<Vec<u8>>,
+    /// Each present lease, with the user who granted it while authentication was enabled.
+    grantors: BTreeMap<LeaseId, Option<Arc<str>>>,
 }
 
 #[derive(Clone, Default)]
@@ -30,7 +36,7 @@ impl Default for PermissionHistory {
         let bounds = (0..12).map(|number| format!("k{number}")).chain(["k".into(), "l".into()]);
         let probes =
             bounds.flat_map(|key: String| [format!("{key}\0").into_bytes(), key.into_bytes()]).collect();
-        Self { states: BTreeMap::from([(LogIndex(0), Grants::default())]), probes }
+        Self { states: BTreeMap::from([(LogIndex(0), Grants::default())]), probes, grantors: BTreeMap::new() }
     }
 }
 
@@ -153,10 +159,20 @@ impl PermissionHistory {
     }
 
     /// Takes the next entry, which `model` has not applied yet. Returns why it must be refused, if it must.
-    pub(super) fn take(&mut self, index: LogIndex, entry: &Submission, model: &Model) -> Option<AccessError> {
-        let refusal = self.refusal(index, entry.principal.as_ref()?, |holder| match &entry.work {
+    pub(super) fn take(
+        &mut self,
+        level: FeatureLevel,
+        index: LogIndex,
+        entry: &Submission,
+        model: &Model,
+    ) -> Option<AccessError> {
+        let who = entry.principal.as_ref()?;
+        let is_reserved =
+            |lease| level >= LEASE_OWNER_LEVEL && self.is_reserved_for_another(model, who, lease);
+        let refusal = self.refusal(index, who, |holder| match &entry.work {
             Work::Command(command) => {
                 holder.may_do(model, &command.action)
+                    && !leases_used_by(&command.action).into_iter().any(is_reserved)
                     && entry.shown.iter().all(|keys| holder.has_all(Right::Read, keys))
             }
             Work::Access(_) => false,
@@ -167,6 +183,42 @@ impl PermissionHistory {
             self.states.insert(index, grants);
         }
         refusal
+    }
+
+    fn is_reserved_for_another(&self, model: &Model, who: &Principal, lease: LeaseId) -> bool {
+        let (Principal::User { name, .. }, Some(Some(grantor))) = (who, self.grantors.get(&lease)) else {
+            return false;
+        };
+        let all = Keys::prefix(b"");
+        grantor != name && !model.held(&all, model.revision()).any(|row| row.lease() == lease)
+    }
+
+    /// Notes which leases there are, now that `model` has applied an entry of `who`.
+    pub(super) fn note_grants(&mut self, level: FeatureLevel, who: Option<&Principal>, model: &Model) {
+        let is_recorded = level >= HOLDINGS_LEVEL && self.at(LogIndex(u64::MAX)).is_enabled;
+        let grantor = match who {
+            Some(Principal::User { name, .. }) if is_recorded => Some(Arc::clone(name)),
+            _ => None,
+        };
+        let known = |id| self.grantors.get(&id).unwrap_or(&grantor).clone();
+        self.grantors = model.leases().map(|lease| (lease.id, known(lease.id))).collect();
+    }
+}
+
+/// Returns the leases that an action revokes or attaches keys to.
+fn leases_used_by(action: &Action) -> Vec<LeaseId> {
+    fn of_txn(txn: &Txn) -> Vec<LeaseId> {
+        let of_op = |op: &Op| match op {
+            Op::Put { lease, .. } => lease.iter().copied().collect(),
+            Op::Txn(inner) => of_txn(inner),
+            Op::Delete(_) | Op::Range(_) => Vec::new(),
+        };
+        txn.success.iter().chain(&txn.failure).flat_map(of_op).collect()
+    }
+    match action {
+        Action::Txn(txn) | Action::TxnWithLease { txn, .. } => of_txn(txn),
+        Action::Revoke(lease) => vec![*lease],
+        _ => Vec::new(),
     }
 }
 

@@ -162,7 +162,7 @@ fn proposed(data: &[u8]) -> &[u8] {
     &data[prefix_bytes(data)..]
 }
 
-pub(super) fn is_compressed(data: &[u8]) -> bool {
+pub(in crate::kv) fn is_compressed(data: &[u8]) -> bool {
     proposed(data).first() == Some(&COMPRESSED)
 }
 

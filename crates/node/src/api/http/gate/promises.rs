@@ -20,7 +20,7 @@ pub(super) fn check(request: &Request<Body>) -> Result<(), RequestError> {
             }
             "if-unmodified-since" => "keys have revisions instead of dates, so use `If-Match`",
             "idempotency-key" if is_change && !is_key_write && !can_be_repeated(path) => {
-                "it applies only to writes to `/v1/kv`, `/v1/txn` and `/set`"
+                "it applies only to writes to `/v1/kv`, `/v1/txn` and `/set`, and to revoking or renewing a lease"
             }
             "content-digest" | "repr-digest" | "digest" | "content-md5" if is_change => {
                 "the node does not verify body checksums"
@@ -40,5 +40,5 @@ pub(super) fn check(request: &Request<Body>) -> Result<(), RequestError> {
 
 /// Whether the route honours an idempotency key, or has the same effect however often it is called.
 fn can_be_repeated(path: &str) -> bool {
-    matches!(path, "/set" | "/v1/kv" | "/v1/txn" | "/v1/log-level") || path.starts_with("/v1/leases/")
+    matches!(path, "/set" | "/v1/kv" | "/v1/txn") || path.starts_with("/v1/leases/")
 }

@@ -12,7 +12,7 @@ use super::*;
 use crate::client::wire::{AccessDeclaration, AccessKind, AccessRequest, PermissionEntry, QuotaLimits};
 use crate::client::{ClientError, ClusterClient, Consistency, Credentials};
 use crate::driver::Configuration;
-use crate::kv::access::ACCESS_LEVEL;
+use crate::kv::access::{ACCESS_LEVEL, LOGOUT_LEVEL};
 use crate::metrics::Metrics;
 use crate::service::{AuditLevel, AuditLog, AuthSettings};
 use crate::types::{Condition, Password};
@@ -156,6 +156,25 @@ async fn a_watch_ends_with_its_permission_although_no_key_changes() {
         server.client_of("root").declare_access(&declaration(&["root"]), false).await.unwrap();
     };
     assert_eq!(refusal(tokio::join!(watch.next(), revoke).0), (403, "forbidden".into()));
+}
+
+#[tokio::test]
+async fn a_logout_ends_the_watches_of_its_token_once_all_members_understand_it() {
+    let server = TestServer::with_tenants(AuditLog::default()).await;
+    let token = server.token_of("a").await;
+    let bearer = format!("Authorization: Bearer {token}");
+    let early = server.call("POST", "/v1/auth/logout", &[&bearer], b"").await;
+    assert!(String::from_utf8_lossy(&early.body).contains("finalize-upgrade"), "{}", early.status);
+
+    Arc::make_mut(&mut server.replica.status.write().unwrap().configuration).feature_level = LOGOUT_LEVEL;
+    let mut watch = server.anonymous().with_token(token).watch(b"a/", None);
+    let log_out = async {
+        server.has_watchers(1).await;
+        assert_eq!(server.call("POST", "/v1/auth/logout", &[&bearer], b"").await.status, 200);
+    };
+    assert_eq!(refusal(tokio::join!(watch.next(), log_out).0).0, 401);
+    let (_, detail) = server.call("GET", "/v1/kv/a/k", &[&bearer], b"").await.problem(401);
+    assert!(detail.contains("logged out"), "{detail}");
 }
 
 #[tokio::test]
