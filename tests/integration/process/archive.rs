@@ -7,7 +7,7 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Folder, Process, Random, fail, program, run, succeed, until};
+use crate::harness::{Cluster, Folder, Node, Process, Random, fail, program, run, succeed, until};
 
 /// `kuberaft archive` with short intervals. Its log is `archiver.log`.
 pub(super) fn start_archiver(command: Command, cluster: &Cluster, flags: &[&str]) -> Process {
@@ -180,22 +180,72 @@ fn an_encrypted_archive_undoes_a_mistake_by_its_time_and_outlives_the_cluster() 
     }
 }
 
-/// Stops the archiver while so much is written that the members compact their logs. Returns its log after it has caught up.
+/// With these, the members would drop an entry soon after they have applied it.
+const SHORT_LOG: [&str; 4] = [
+    "--log-segment-bytes=64KiB",
+    "--trailing-entries=8",
+    "--checkpoint-interval=20ms",
+    "--compress-values=false",
+];
+
+/// Writes 200 values, and waits until all members have compacted their logs.
+fn write_past_the_log(cluster: &Cluster, value_bytes: &str) {
+    cluster.insist(
+        &["bench", "--duration=0s", "--requests=200", "--clients=1", "--value-bytes", value_bytes],
+        &[],
+    );
+    let applied = cluster.nodes[cluster.leader()].metric::<u64>("kuberaft_raft_applied_index");
+    for node in &cluster.nodes {
+        until("a checkpoint", || (node.metric("kuberaft_raft_snapshot_index") >= applied).then_some(()));
+    }
+}
+
+fn segments(node: &Node) -> usize {
+    fs::read_dir(node.data().join("data/wal")).unwrap().count()
+}
+
+#[test]
+fn every_member_keeps_its_log_for_an_archiver_that_is_away_also_across_a_restart() {
+    let mut cluster = Cluster::start_with(3, &SHORT_LOG);
+    let directory = &cluster.directory.path().to_owned();
+    let start = |cluster: &Cluster, member: usize| {
+        start_archiver_at(program(&[], directory), cluster, &cluster.addresses()[member], &["--to=archive"])
+    };
+    let mut first = start(&cluster, 0);
+    archived(&cluster, 1, &[]);
+    for node in &cluster.nodes {
+        until("the member has noted the archiver", || {
+            fs::read_to_string(node.data().join("data/notes")).ok()?.contains("archivers").then_some(())
+        });
+    }
+    first.kill();
+    cluster.insist(&["put", "during", "v"], &[]);
+    let during = revision(&cluster).to_string();
+    write_past_the_log(&cluster, "8KiB");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.start_all();
+    write_past_the_log(&cluster, "8KiB");
+    let held = segments(&cluster.nodes[1]);
+
+    let _second = start(&cluster, 2);
+    assert_eq!(archived(&cluster, revision(&cluster), &[]), 1, "no second base is needed");
+    assert_eq!(
+        succeed(directory, &["get", "during", "--from=archive", "--to-revision", &during]).trim(),
+        "v"
+    );
+    until("the idle members free the log", || (segments(&cluster.nodes[1]) < held / 2).then_some(()));
+}
+
+/// Stops the archiver while more segments are written than a member holds for it. Returns its log after it has caught up.
 fn after_an_interruption(flags: &[&str]) -> (Cluster, String, u64) {
-    let short = ["--log-segment-bytes=64KiB", "--trailing-entries=8", "--checkpoint-interval=20ms"];
-    let cluster = Cluster::start_with(1, &[&short, flags].concat());
+    let cluster = Cluster::start_with(1, &[&SHORT_LOG, flags].concat());
     let mut first = archiver(&cluster, &[]);
     archived(&cluster, 1, &[]);
     cluster.nodes[0].put("early", "v").unwrap();
     archived(&cluster, 2, &[]);
     first.kill();
     for _ in 0..2 {
-        cluster
-            .insist(&["bench", "--duration=0s", "--requests=200", "--clients=2", "--value-bytes=2KiB"], &[]);
-        let applied = cluster.nodes[0].metric::<u64>("kuberaft_raft_applied_index");
-        until("a checkpoint", || {
-            (cluster.nodes[0].metric("kuberaft_raft_snapshot_index") >= applied).then_some(())
-        });
+        write_past_the_log(&cluster, "40KiB");
     }
     let _second = archiver(&cluster, &[]);
     let base = archived(&cluster, 402, &[]);
@@ -205,7 +255,7 @@ fn after_an_interruption(flags: &[&str]) -> (Cluster, String, u64) {
 
 #[test]
 fn a_gap_is_reported_and_closed_by_a_base_unless_the_members_retain_their_log() {
-    let (_, log, base) = after_an_interruption(&["--log-retention-bytes=8MiB"]);
+    let (_, log, base) = after_an_interruption(&["--log-retention-bytes=64MiB"]);
     assert!(base == 1 && !log.contains("gap"), "{log}");
 
     let (cluster, log, base) = after_an_interruption(&[]);

@@ -1,10 +1,12 @@
-//! What members tell each other outside the log: their health, the cluster's elections, and the age of the rollback window.
+//! What members tell each other outside the log: their health, the cluster's elections, its backups and archivers, and the age of
+//! the rollback window.
 //!
 //! None can be a log entry, because the previous version must be able to apply every entry until an upgrade is final. So each
 //! member sends all others a [`Bulletin`] every second, and keeps what it has learned in its [`Notes`]. Safety depends on none:
 //! a member that loses its notes learns them again.
 #![allow(missing_docs, reason = "fields whose names say it")]
 
+mod archivers;
 mod elections;
 #[cfg(test)]
 mod tests;
@@ -15,6 +17,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use self::archivers::Archivers;
+pub use self::archivers::{ArchiveId, ArchivedEntries};
 pub use self::elections::{Election, Elections};
 pub use self::window::{Finalization, TEST_LEVEL, is_supported, permitted_level};
 use self::window::{WindowClock, WindowPeer, WindowReport};
@@ -22,7 +26,7 @@ use crate::health::{MemberConditions, Vitals};
 use crate::raft::Configuration;
 use crate::raft::internal::{ElectionCause, Succession};
 use crate::supervisor::RepairNews;
-use crate::types::{FeatureLevel, Instant, NodeId, Term};
+use crate::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After an election, until the members agree on it.
@@ -45,7 +49,11 @@ pub struct Bulletin {
     elections: Option<Elections>,
     #[serde(skip_serializing_if = "Option::is_none")]
     window: Option<WindowReport>,
+    /// Version 0.1.4 uses the field's own name for a backup that was only sent.
+    #[serde(rename = "stored_backup_unix_ms")]
     backup_unix_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Archivers::is_empty")]
+    archivers: Archivers,
     /// The board leaves these two to the supervisor.
     pub(crate) health: Option<Box<(Vitals, MemberConditions)>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,8 +80,19 @@ pub struct Notes {
     term: Term,
     elections: Elections,
     window: WindowClock,
-    /// When any member last sent a whole backup.
+    /// When the latest backup was taken that is known to be stored. It is named as in a [`Bulletin`].
+    #[serde(rename = "stored_backup_unix_ms")]
     backup_unix_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Archivers::is_empty")]
+    archivers: Archivers,
+}
+
+impl Notes {
+    /// Returns what the log must keep from the start, before the supervisor runs.
+    #[must_use]
+    pub fn archived_entries(&self) -> ArchivedEntries {
+        self.archivers.entries()
+    }
 }
 
 /// What a round takes into account.
@@ -86,7 +105,7 @@ pub(crate) struct BoardInput<'a> {
     pub ailing: &'a BTreeSet<NodeId>,
     /// Those of them that are only slow. They never step down for that, so it does not explain a timeout.
     pub slow: &'a BTreeSet<NodeId>,
-    /// When this member last sent a whole backup.
+    /// When the latest backup was taken that a client has reported to this member as stored.
     pub backup_unix_ms: Option<u64>,
     /// The latest bulletins that are at most [`SILENCE_MAX`] old.
     pub heard: &'a BTreeMap<NodeId, Bulletin>,
@@ -118,6 +137,8 @@ pub(crate) struct BulletinBoard {
     level: FeatureLevel,
     finalize_after: Option<Duration>,
     notes: Notes,
+    /// The notes have an earlier state of this.
+    archivers: Archivers,
     witnessed: Option<Election>,
     is_compared: bool,
     /// An instant and its time of day, from which the rollback window counts on by the monotonic clock.
@@ -139,12 +160,31 @@ impl BulletinBoard {
             notes.window = WindowClock::Unknown;
             notes.term = log_term;
         }
-        Self { id, level, finalize_after, notes, witnessed: None, is_compared: false, origin: None }
+        let archivers = notes.archivers.clone();
+        Self {
+            id,
+            level,
+            finalize_after,
+            notes,
+            archivers,
+            witnessed: None,
+            is_compared: false,
+            origin: None,
+        }
     }
 
     #[must_use]
     pub(crate) fn notes(&self) -> &Notes {
         &self.notes
+    }
+
+    /// Takes an archiver's report that `archive` has the log up to the entry `stored`.
+    pub(crate) fn note_archived(&mut self, archive: ArchiveId, stored: LogIndex, unix_ms: u64) {
+        self.archivers.record(archive, stored, unix_ms);
+    }
+
+    pub(crate) fn archived_entries(&self) -> ArchivedEntries {
+        self.archivers.entries()
     }
 
     /// Takes in what has happened, and returns what to tell the others.
@@ -163,11 +203,13 @@ impl BulletinBoard {
         self.is_compared |= is_settled && (!is_recent || input.heard.values().all(is_merged));
         let (window, finalization) = self.time_window(input);
         let backups = input.heard.values().map(|theirs| theirs.backup_unix_ms);
-        // A time from a clock that is far ahead would stand for a recent backup until that day.
-        let is_plausible = |at: &u64| at.saturating_sub(input.unix_ms) < CLOCK_LEAD_MAX_MS;
         let backups = backups.chain([input.backup_unix_ms, self.notes.backup_unix_ms]).flatten();
-        let backup_unix_ms = backups.filter(is_plausible).max();
+        let backup_unix_ms = backups.filter(|at| is_plausible(*at, input.unix_ms)).max();
         self.notes.backup_unix_ms = backup_unix_ms;
+        self.archivers.merge(input.heard.values().map(|theirs| &theirs.archivers), input.unix_ms);
+        if !self.notes.archivers.covers(&self.archivers) {
+            self.notes.archivers.clone_from(&self.archivers);
+        }
         BoardOutput {
             bulletin: Bulletin {
                 witnessed: self.witnessed.clone(),
@@ -175,6 +217,7 @@ impl BulletinBoard {
                 elections: (!all_agree).then(|| elections.clone()),
                 window,
                 backup_unix_ms,
+                archivers: self.archivers.clone(),
                 health: None,
                 repair: None,
             },
@@ -259,6 +302,11 @@ impl BulletinBoard {
         let own = self.notes.window.advance(steady_ms, self.level, self.finalize_after, &peers);
         (own, window::finalization(own, &peers))
     }
+}
+
+/// A time from a clock that is far ahead would count as recent until that day.
+fn is_plausible(at_unix_ms: u64, now_unix_ms: u64) -> bool {
+    at_unix_ms.saturating_sub(now_unix_ms) < CLOCK_LEAD_MAX_MS
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -14,14 +14,22 @@ use kuberaft_core::internal::{DiskBudget, DiskClaims, Recovery};
 
 use crate::raft::Event;
 use crate::raft::internal::{DiskFacts, ReserveLeft};
-use crate::storage::space::{Space, SpaceChange};
+use crate::storage::space::{Space, SpaceChange, Volume};
 use crate::types::LogIndex;
+
+/// The log for archivers leaves so many reserves free. By default, that is more than the alert on a low disk asks for.
+const ARCHIVE_FLOOR_RESERVES: u64 = 3;
+/// On a volume that is more than half full, that log may take one part in so many of the free space. The alert on a filling disk
+/// looks at such volumes, and extrapolates an hour to six: a smaller step cannot make it fire.
+const ARCHIVE_SHARE: u64 = 10;
 
 /// The free space, and all that has a claim on it. It has no default, so that no caller can leave a claim out.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskMeasurement {
     /// As the file system reports it.
     pub free_bytes: u64,
+    /// The one that holds the log, which may not be that of the state.
+    pub log_volume: Option<Volume>,
     /// The log grows and shrinks by so much at a time.
     pub segment_bytes: u64,
     /// What a rewrite of the state would need beyond the reserve.
@@ -41,6 +49,8 @@ pub struct DiskVerdict {
     pub change: Option<SpaceChange>,
     /// For [`ReplicaLog::set_short_of_space`](super::ReplicaLog::set_short_of_space).
     pub drops_retained_log: bool,
+    /// For [`LogHold::room_bytes`](super::internal::LogHold::room_bytes).
+    pub archive_room_bytes: u64,
     /// The free space that new entries must leave, on top of the reserve.
     pub held_bytes: u64,
     /// When to measure again at the latest.
@@ -78,24 +88,41 @@ pub struct LogExtent {
 pub struct DiskPolicy {
     budget: DiskBudget,
     space: Space,
+    reserve_bytes: u64,
 }
 
 impl DiskPolicy {
     /// Begins with a disk that is not low, as a new core does.
     #[must_use]
     pub fn new(reserve_bytes: u64) -> Self {
-        Self { budget: DiskBudget::new(reserve_bytes), space: Space::new(reserve_bytes) }
+        Self { budget: DiskBudget::new(reserve_bytes), space: Space::new(reserve_bytes), reserve_bytes }
     }
 
     /// Judges the next measurement. Each change is returned only once, so the core must get every [`DiskVerdict::event`].
     #[must_use]
     pub fn judge(&mut self, measured: DiskMeasurement) -> DiskVerdict {
-        let DiskMeasurement { free_bytes, segment_bytes, rewrite_bytes, is_checkpoint_refused, recovery } =
-            measured;
+        let DiskMeasurement {
+            free_bytes,
+            log_volume,
+            segment_bytes,
+            rewrite_bytes,
+            is_checkpoint_refused,
+            recovery,
+        } = measured;
         let claims = DiskClaims { rewrite_bytes, recovery, segment_bytes, is_refused: is_checkpoint_refused };
         let reading = self.budget.read(free_bytes, claims);
         // The snapshot may need the room, and its installation drops those entries anyway.
         let awaits_snapshot = matches!(recovery, Some(Recovery::Snapshot { .. }));
+        let volume = log_volume.unwrap_or(Volume { size_bytes: u64::MAX, free_bytes });
+        let floor_bytes = self.reserve_bytes.saturating_mul(ARCHIVE_FLOOR_RESERVES);
+        let archive_room_bytes =
+            if awaits_snapshot || reading.usable_bytes.min(volume.free_bytes) < floor_bytes {
+                0
+            } else if volume.free_bytes < volume.size_bytes / 2 {
+                volume.free_bytes / ARCHIVE_SHARE
+            } else {
+                u64::MAX
+            };
         DiskVerdict {
             room: DiskRoom {
                 reserve: reading.reserve,
@@ -105,6 +132,7 @@ impl DiskPolicy {
             change: self.space.observe(reading.usable_bytes),
             // What is retained goes well before the node would have to refuse writes.
             drops_retained_log: reading.is_short || awaits_snapshot,
+            archive_room_bytes,
             held_bytes: reading.held_bytes,
             next_look: reading.next_look,
         }
@@ -139,6 +167,7 @@ mod tests {
     fn free(free_bytes: u64) -> DiskMeasurement {
         DiskMeasurement {
             free_bytes,
+            log_volume: Some(Volume { size_bytes: 10_000, free_bytes }),
             segment_bytes: 10,
             rewrite_bytes: 0,
             is_checkpoint_refused: false,
@@ -151,6 +180,12 @@ mod tests {
         let mut policy = DiskPolicy::new(100);
         let changes = [100, 99, 124, 125, 100].map(|bytes| policy.judge(free(bytes)).change);
         assert_eq!(changes, [None, Some(SpaceChange::Low), None, Some(SpaceChange::Freed), None]);
+    }
+
+    #[test]
+    fn the_log_for_archivers_stops_short_of_the_disk_alerts() {
+        let room = |bytes| DiskPolicy::new(100).judge(free(bytes)).archive_room_bytes;
+        assert_eq!([5_000, 4_000, 300, 299].map(room), [u64::MAX, 400, 30, 0]);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::disk_policy::LogExtent;
+use super::disk_policy::{DiskVerdict, LogExtent};
+use super::log_hold::LogHold;
 use super::log_repair::{LogRepair, note_log_failure};
 use super::shared_store::read_store;
 use super::snapshot::Shelf;
@@ -26,6 +27,7 @@ pub struct ReplicaLog<F: Files, S: CheckpointStore> {
     /// Those beyond which the core keeps entries only for followers that are in touch.
     trailing_bytes: u64,
     is_short_of_space: bool,
+    hold: LogHold,
     /// The core needs no entry up to here, but some of them are retained.
     unneeded: Option<LogIndex>,
 }
@@ -79,6 +81,7 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
             retained_bytes: 0,
             trailing_bytes: TRAILING_BYTES,
             is_short_of_space: false,
+            hold: LogHold::default(),
             unneeded: None,
             repair: LogRepair::default(),
         }
@@ -87,6 +90,31 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
     /// Keeps at least this many bytes of the log, so that an archiver can catch up after an interruption.
     pub fn retain(&mut self, bytes: u64) {
         self.retained_bytes = bytes;
+    }
+
+    /// What is kept for archivers in addition to that. A change takes effect with the next compaction, or [`Self::drop_unneeded`].
+    pub fn hold(&mut self) -> &mut LogHold {
+        &mut self.hold
+    }
+
+    /// Drops what the core has released, unless it is retained or held. Call it between two batches, about once a second.
+    ///
+    /// # Errors
+    /// As [`Wal::compact_deferred`].
+    pub fn drop_unneeded(&mut self) -> Result<(), StorageError> {
+        let Some(through) = self.unneeded else { return Ok(()) };
+        let wal = &self.wal;
+        let retained = if self.is_short_of_space { 0 } else { self.retained_bytes };
+        let surplus = if retained == 0 { through } else { through.min(wal.before_newest(retained)) };
+        let dropped = self.hold.may_drop_through(wal.first_index(), surplus, |kept| wal.span(kept..=surplus));
+        self.unneeded = (dropped < through).then_some(through);
+        self.wal.compact_deferred(dropped)
+    }
+
+    /// Takes how much the disk can spare of what is retained and held.
+    pub fn heed_disk(&mut self, verdict: &DiskVerdict) {
+        self.set_short_of_space(verdict.drops_retained_log);
+        self.hold.room_bytes = verdict.archive_room_bytes;
     }
 
     /// While space is short, nothing is retained.
@@ -176,10 +204,8 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
             return Ok(());
         };
         self.repair.released = self.repair.released.max(through);
-        let retained = if self.is_short_of_space { 0 } else { self.retained_bytes };
-        let dropped = if retained == 0 { through } else { through.min(self.wal.before_newest(retained)) };
-        self.unneeded = (dropped < through).then_some(through);
-        self.wal.compact_deferred(dropped)
+        self.unneeded = Some(through);
+        self.drop_unneeded()
     }
 
     /// First the state, by one durable record, then the log: a crash in between leaves a state that is ahead of its

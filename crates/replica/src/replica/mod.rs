@@ -14,6 +14,7 @@ mod disk_policy;
 mod lanes;
 mod light;
 mod log;
+mod log_hold;
 mod log_repair;
 pub mod recovery;
 mod retention;
@@ -46,6 +47,7 @@ pub mod internal {
     pub use super::checkpointer::{BatchChanges, CheckpointWork};
     pub use super::disk_policy::{DiskMeasurement, DiskPolicy, DiskRoom, DiskVerdict, LogExtent};
     pub use super::log::{TRAILING_BYTES, log_extent, segment_bytes, set_trailing_bytes};
+    pub use super::log_hold::LogHold;
     pub use super::log_repair::{LogCondition, note_log_failure, tend_log};
     pub use super::retention::{HistoryCut, TwoQuotas};
     pub use super::room::{frees_space, quota_of_volume, volume_bytes};

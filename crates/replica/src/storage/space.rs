@@ -102,6 +102,25 @@ pub(super) fn enough_bytes(reserve_bytes: u64) -> u64 {
 const INODES_PLENTY: u64 = 128;
 const BYTES_PER_INODE: u64 = 4 << 20;
 
+/// The size of a file system, and what of it is free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Volume {
+    /// All of it.
+    pub size_bytes: u64,
+    /// What this process may use.
+    pub free_bytes: u64,
+}
+
+impl Volume {
+    /// Measures the file system that holds `path`, if that is possible.
+    #[must_use]
+    pub fn of(path: &Path) -> Option<Self> {
+        let space = rustix::fs::statvfs(path).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
+        Some(Self { size_bytes: bytes(space.f_blocks), free_bytes: bytes(space.f_bavail) })
+    }
+}
+
 /// Bytes that are free for this process on the disk that holds `path`. Space for which no file can be made is not free.
 ///
 /// # Errors

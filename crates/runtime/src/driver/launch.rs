@@ -25,6 +25,7 @@ use super::{
 use crate::kv::internal::stored_bytes;
 use crate::metrics::Metrics;
 use crate::replica::Apply;
+use crate::replica::ReplicaLog;
 use crate::replica::SharedStore;
 use crate::replica::internal::{ReplicaParts, StartSettings, segment_bytes, start_replica};
 use crate::replica::recovery::RecoveredReplica;
@@ -106,15 +107,16 @@ fn log_outlets<F: Files>(
     }
 }
 
-fn space_watch(
+fn space_watch<F: Files, S: CheckpointStore>(
     links: &ReplicaLinks,
     settings: &DriverSettings,
-    segment_bytes: u64,
+    log: &mut ReplicaLog<F, S>,
     free_bytes: FreeBytes,
     metrics: &Metrics,
 ) -> FreeSpaceWatch {
     let claimants = Claimants {
-        segment_bytes,
+        log_directory: log.wal().directory().to_owned(),
+        segment_bytes: segment_bytes(log),
         checkpoints: Arc::clone(&links.checkpoints),
         ration: Arc::clone(&links.ration),
     };
@@ -195,7 +197,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
 ) -> std::io::Result<(Handle, RunningReplica)> {
     let (begin, start) = (clock::now(), start_settings(settings, lanes));
     let (credits, (requests_in, requests)) = (start.credits, bounded(settings.request_queue));
-    let ReplicaParts { dispatcher, log, apply, checkpointer, receiving, store, state, shelf } =
+    let ReplicaParts { dispatcher, mut log, apply, checkpointer, receiving, store, state, shelf } =
         start_replica(replica, start, begin);
     let (messages_in, messages) = bounded(settings.message_queue);
     // One for each job on its way; the log's thread may add one more when it fails, the segments' one now and then.
@@ -213,6 +215,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let feeds = new_feeds(&*locked(&state), &apply);
     let (events, samples) = (feeds.events.clone(), feeds.samples.clone());
     let (stamps, links) = (feeds.stamps.clone(), Arc::clone(&feeds.links));
+    locked(&links.ration).archived = log.hold().archived;
     let snapshots = Arc::new(SnapshotInbox {
         receiving: Mutex::new(receiving),
         state: Arc::clone(&state),
@@ -235,8 +238,9 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let Outlets { send, send_snapshot, on_configuration } = connect(&handle, &inbox);
     let (send, send_snapshot) = (samples.of_messages(send), samples.of_snapshots(send_snapshot));
 
-    let watch = space_watch(&links, settings, segment_bytes(&log), free_bytes, &metrics);
-    let is_short_of_space = Arc::clone(&watch.drops_retained_log);
+    let watch = space_watch(&links, settings, &mut log, free_bytes, &metrics);
+    let limits =
+        log_thread::LogLimits { disk: Arc::clone(&watch.verdict), ration: Arc::clone(&links.ration) };
     let space_lives = watch_space(&mut threads, watch, done_in.clone())?;
     threads.spawn("checkpoint", {
         let (outlets, caretaker) = (checkpoint_outlets(&links, done_in.clone()), Arc::clone(&keeper));
@@ -253,7 +257,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     threads.spawn("log", move |beat| {
         time_slice::shorten();
         let _ends_others = (care_lives, space_lives);
-        log_thread::run(log, &log_jobs, &is_short_of_space, &outlets, &keeper, beat)
+        log_thread::run(log, &log_jobs, &limits, &outlets, &keeper, beat)
     })?;
     let (inputs, attention) = (Arc::clone(&links.inputs), Arc::clone(&links.attention));
     let queues =

@@ -1,24 +1,24 @@
 //! The log's thread: group commit. Everything that waits is written and flushed at once.
 
 use std::iter::once;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use crossbeam_channel::Sender;
-use kuberaft_core::internal::StageTimer;
+use kuberaft_core::internal::{Ration, StageTimer};
 
 use super::Send;
 use super::checkpoint::SizeGauge;
 use super::core_inputs::CoreInputs;
 use super::core_thread::CoreSender;
 use super::messages::{Completion, LogJob, LogRead, SegmentJob};
-use super::repair_thread::{Caretaker, ROUND_INTERVAL};
+use super::repair_thread::{Caretaker, ROUND_INTERVAL, locked};
 use super::shutdown::ReplicaFailure;
 use crate::metrics::IntGauge;
 use crate::raft::Event;
-use crate::replica::internal::{log_extent, note_log_failure};
+use crate::replica::internal::{DiskVerdict, log_extent, note_log_failure};
 use crate::replica::{LogOutput, ReplicaLog};
 use crate::storage::files::Files;
 use crate::storage::internal::CheckpointStore;
@@ -43,6 +43,22 @@ impl LogReport {
     }
 }
 
+/// What other threads have decided about the entries that the core no longer needs.
+pub(super) struct LogLimits {
+    /// `None` until the disk is measured.
+    pub(super) disk: Arc<Mutex<Option<DiskVerdict>>>,
+    pub(super) ration: Arc<Mutex<Ration>>,
+}
+
+impl LogLimits {
+    fn pass_to<F: Files, S: CheckpointStore>(&self, log: &mut ReplicaLog<F, S>) {
+        log.hold().archived = locked(&self.ration).archived;
+        if let Some(verdict) = &*locked(&self.disk) {
+            log.heed_disk(verdict);
+        }
+    }
+}
+
 /// Where the outcome of a flush goes.
 pub(super) struct LogOutlets<F: Files> {
     pub(super) done: CoreSender<Completion>,
@@ -57,7 +73,7 @@ pub(super) struct LogOutlets<F: Files> {
 pub(super) fn run<F: Files, S: CheckpointStore>(
     mut log: ReplicaLog<F, S>,
     jobs: &Receiver<LogJob>,
-    is_short_of_space: &AtomicBool,
+    limits: &LogLimits,
     LogOutlets { done, core, segments, send, report, timer }: &LogOutlets<F>,
     care: &Caretaker<F, S>,
     beat: &Beat,
@@ -70,6 +86,8 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         if Instant::now() >= tend_at {
             tend_at = Instant::now() + ROUND_INTERVAL;
             timer.time(|| care.tend_log(&mut log, core), |_| false)?;
+            limits.pass_to(&mut log);
+            log.drop_unneeded()?;
         }
         let log_bytes = log.wal().size_bytes();
         size_bytes.set(log_bytes);
@@ -89,7 +107,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
                 LogJob::Read(read) => reads.push(read),
             }
         }
-        log.set_short_of_space(is_short_of_space.load(Ordering::Relaxed));
+        limits.pass_to(&mut log);
         let started = Instant::now();
         let mut out = LogOutput::default();
         // A disk that does not answer is found out by the core, and no restart helps against it.

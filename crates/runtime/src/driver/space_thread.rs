@@ -1,6 +1,6 @@
 //! The thread that watches free space.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -13,9 +13,9 @@ use super::messages::Completion;
 use super::repair_thread::locked;
 use crate::metrics::{IntGauge, Metrics};
 use crate::raft::Event;
-use crate::replica::internal::{DiskMeasurement, DiskPolicy};
+use crate::replica::internal::{DiskMeasurement, DiskPolicy, DiskVerdict};
 use crate::storage::StorageError;
-use crate::storage::space::SpaceChange;
+use crate::storage::space::{SpaceChange, Volume};
 
 /// Time between two ticks of an idle replica.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,6 +26,7 @@ pub type FreeBytes = Arc<dyn Fn() -> Result<u64, StorageError> + Send + Sync>;
 /// Those that have a claim on the free space.
 #[derive(Default)]
 pub(super) struct Claimants {
+    pub(super) log_directory: PathBuf,
     pub(super) segment_bytes: u64,
     pub(super) checkpoints: Arc<CheckpointReport>,
     pub(super) ration: Arc<Mutex<Ration>>,
@@ -38,7 +39,7 @@ pub(super) struct FreeSpaceWatch {
     claimants: Claimants,
     core: Arc<CoreInputs>,
     /// For the log's thread.
-    pub(super) drops_retained_log: Arc<AtomicBool>,
+    pub(super) verdict: Arc<Mutex<Option<DiskVerdict>>>,
     free_gauge: IntGauge,
     held_gauge: IntGauge,
     next_look: Duration,
@@ -59,7 +60,7 @@ impl FreeSpaceWatch {
             free_bytes,
             claimants,
             core,
-            drops_retained_log: Arc::default(),
+            verdict: Arc::default(),
             free_gauge: metrics.storage_free_bytes.clone(),
             held_gauge: metrics.storage_held_bytes.clone(),
             next_look: TICK_INTERVAL,
@@ -81,6 +82,7 @@ impl FreeSpaceWatch {
         self.is_blind = false;
         let verdict = self.policy.judge(DiskMeasurement {
             free_bytes,
+            log_volume: Volume::of(&self.claimants.log_directory),
             segment_bytes: self.claimants.segment_bytes,
             rewrite_bytes: self.claimants.checkpoints.rewrite_bytes(),
             is_checkpoint_refused: self.claimants.checkpoints.lacks_room(),
@@ -89,7 +91,7 @@ impl FreeSpaceWatch {
         self.next_look = verdict.next_look;
         self.free_gauge.set(i64::try_from(free_bytes).unwrap_or(i64::MAX));
         self.held_gauge.set(i64::try_from(verdict.held_bytes).unwrap_or(i64::MAX));
-        self.drops_retained_log.store(verdict.drops_retained_log, Ordering::Relaxed);
+        *locked(&self.verdict) = Some(verdict);
         self.core.set_room(verdict.room);
         match verdict.change? {
             SpaceChange::Low => tracing::warn!(

@@ -30,13 +30,14 @@ impl Machine {
         let state = process.state.lock().unwrap_or_else(PoisonError::into_inner);
         let verdict = process.disk_policy.judge(DiskMeasurement {
             free_bytes: self.free_bytes,
+            log_volume: None,
             segment_bytes: segment_bytes(&process.log),
             rewrite_bytes: state.rewrite_room_bytes(process.checkpointer.live_bytes()),
             // The moment for which a disk is crowded is over before anything measures it.
             is_checkpoint_refused: process.checkpointer.lacks_room() && !state.was_crowded,
             recovery: process.supervised.as_ref().and_then(|supervised| supervised.recovery),
         });
-        process.log.set_short_of_space(verdict.drops_retained_log);
+        process.log.heed_disk(&verdict);
         Some(verdict)
     }
 

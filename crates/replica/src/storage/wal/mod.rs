@@ -51,6 +51,7 @@ mod tests;
 
 use std::fmt;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
@@ -151,6 +152,15 @@ pub struct FlushStats {
     pub entries: usize,
     /// Bytes written; 0 if there was nothing to write, and so no flush.
     pub bytes: usize,
+}
+
+/// The size of some closed segments.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogSpan {
+    pub(crate) bytes: u64,
+    /// Those with entries. Each has a place in the index.
+    pub(crate) records: usize,
+    pub(crate) segments: usize,
 }
 
 /// The write-ahead log. One thread owns it.
@@ -380,6 +390,22 @@ impl<F: Files> Wal<F> {
             sum >= bytes
         });
         oldest.map_or(LogIndex(0), |segment| segment.before.index)
+    }
+
+    /// Measures the segments whose last entry lies in `ends`.
+    pub(crate) fn span(&self, ends: RangeInclusive<LogIndex>) -> LogSpan {
+        let records_before = |segment: &Segment<F::File>| {
+            self.positions.places.partition_point(|place| u64::from(place.segment) < segment.sequence)
+        };
+        let mut span = LogSpan::default();
+        for (segment, next) in self.segments.iter().zip(&self.segments[1..]) {
+            if ends.contains(&next.before.index) {
+                span.bytes += segment.bytes;
+                span.records += records_before(next) - records_before(segment);
+                span.segments += 1;
+            }
+        }
+        span
     }
 
     /// Adds to what the next flush writes. Payloads are shared, not copied. An append that changes nothing but

@@ -112,6 +112,7 @@ impl Cluster {
             record: self.record_of(node),
             earlier: self.supervision.earlier.get(&node).cloned().unwrap_or_default(),
         };
+        self.process(node).log.hold().archived = start.notes.archived_entries();
         let supervisor =
             Supervisor::new(self.machines[node].clock.local(self.now), self.unix_ms(node), start);
         self.process(node).supervised = Some(Supervised {
@@ -304,6 +305,7 @@ impl Cluster {
             }
             Action::Ration(ration) => {
                 supervised.recovery = ration.recovery;
+                self.process(node).log.hold().archived = ration.archived;
                 set_gate(&mut self.process(node).snapshots.receiving, ration.gate);
                 self.tell_space(node);
             }
