@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
-use http_body_util::Full;
-use hyper::{Request, header};
+use kuberaft_core::internal::ArchiveId;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::archive_metrics::ArchiveMetrics;
 use crate::backup::{ArchiveSchedule, Archiver, ArchiverEvent, Keyring, RestorableWindow};
@@ -21,7 +20,7 @@ use crate::observer::{ArchiveNotice, ArchiveObserver};
 use crate::runtime::SystemClock;
 use crate::shelf::Shelf;
 use crate::store::ShelfStore;
-use crate::types::ClusterId;
+use crate::types::{ClusterId, LogIndex};
 
 /// The least time between two progress reports, however short the interval is.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
@@ -66,6 +65,8 @@ pub async fn run_archiver(
     let reporter = RefCell::new(Reporter {
         settings: Arc::clone(&settings),
         logged: Vec::new(),
+        archive_id: archive_id(&settings.shelf),
+        stored: LogIndex(0),
         assessed: None,
         sending: None,
         skew_logged_at: None,
@@ -84,9 +85,21 @@ pub async fn run_archiver(
     Ok(archiver.run(stop).await?)
 }
 
-/// Passes events on to the log and to the web UI, at a rate that suits each.
+/// Returns the number by which the members tell this archive from others of their cluster.
+fn archive_id(shelf: &Shelf) -> ArchiveId {
+    let place = match shelf {
+        Shelf::Folder(folder) => folder.canonicalize().unwrap_or_else(|_| folder.clone()),
+        Shelf::Bucket(bucket) => bucket.place(),
+    };
+    ArchiveId::of(place.as_os_str().as_encoded_bytes())
+}
+
+/// Passes events on to the log and to the members, at a rate that suits each.
 struct Reporter {
     settings: Arc<ArchiverSettings>,
+    archive_id: ArchiveId,
+    /// The entry after which it would continue.
+    stored: LogIndex,
     /// Recent failures, and when they were logged.
     logged: Vec<(String, Instant)>,
     skew_logged_at: Option<Instant>,
@@ -98,6 +111,11 @@ struct Reporter {
 
 impl Reporter {
     fn take(&mut self, event: ArchiverEvent<'_>) {
+        self.stored = match event {
+            ArchiverEvent::Archiving { next, .. } => next.prev(),
+            ArchiverEvent::Stored { last, .. } => last,
+            _ => self.stored,
+        };
         match event {
             ArchiverEvent::Assessed { cluster_id, window, is_current } => {
                 self.assessed = Some((cluster_id, window, is_current));
@@ -133,26 +151,23 @@ impl Reporter {
         is_repeated
     }
 
-    /// Reports what can be restored to a member, for the web UI. Archiving neither waits for that nor depends on it: a member of
-    /// an older version has no such route.
+    /// Reports what can be restored to a member, and from where the members must keep their log. Archiving does not wait for
+    /// that, and the next report makes up for one that is lost.
     fn report_progress(&mut self, member: usize) {
         let is_idle = self.sending.as_ref().is_none_or(JoinHandle::is_finished);
         let Some((cluster_id, window, is_current)) = self.assessed.filter(|_| is_idle) else { return };
         let progress = serde_json::json!({
             "cluster_id": cluster_id,
+            "archive_id": self.archive_id,
+            "stored_index": self.stored,
             "last_index": window.map(|window| window.last_index).unwrap_or_default(),
             "base_time_ms": window.filter(|_| is_current).map(|window| window.base_taken.unix_ms()),
             "interval_ms": u64::try_from(self.settings.schedule.interval.as_millis()).unwrap_or(u64::MAX),
         });
-        let request = Request::put("/v1/archive/progress").header(header::CONTENT_TYPE, "application/json");
-        let request =
-            request.body(Full::from(progress.to_string())).expect("the path and header are constant");
         let settings = Arc::clone(&self.settings);
         self.sending = Some(tokio::spawn(async move {
             if let Ok(access) = settings.access() {
-                let send =
-                    async { access.connect(&settings.endpoints[member]).await?.request(request).await };
-                let _ = timeout(access.timeout, send).await;
+                access.report(&settings.endpoints[member], "/v1/archive/progress", &progress).await;
             }
             sleep(REPORT_PAUSE).await;
         }));

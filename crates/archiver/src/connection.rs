@@ -4,6 +4,10 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http_body_util::Full;
+use hyper::{Request, header};
+use tokio::time::timeout;
+
 use crate::client::internal::connect_to_responsive;
 use crate::client::{Client, ClientError, Credentials, Endpoint};
 use crate::tls::Connector;
@@ -29,6 +33,19 @@ impl ClusterAccess {
     pub(crate) async fn dial(&self, endpoint: &Endpoint) -> Result<Client, ClientError> {
         let tls = self.tls.as_ref().filter(|_| endpoint.is_tls);
         connect_to_responsive(&endpoint.address.to_string(), tls, self.timeout).await
+    }
+
+    /// Tells a member what was stored. Returns whether it has accepted that.
+    pub(crate) async fn report(
+        &self,
+        endpoint: &Endpoint,
+        path: &'static str,
+        report: &serde_json::Value,
+    ) -> bool {
+        let request = Request::put(path).header(header::CONTENT_TYPE, "application/json");
+        let request = request.body(Full::from(report.to_string())).expect("the path and header are constant");
+        let send = async { self.connect(endpoint).await?.request(request).await };
+        matches!(timeout(self.timeout, send).await, Ok(Ok(_)))
     }
 
     /// Connects to one member.

@@ -184,6 +184,8 @@ fn likely_cause(refusals: &[(Endpoint, SnapshotRefusal)]) -> &'static str {
     {
         ", because there is no quorum. `snapshot save FILE --consistency stale` saves a member's own state, which may lack \
          the latest writes. If it serves no stale reads either, use `kuberaft recover`"
+    } else if problems.clone().any(|problem| problem.code == "no_source") {
+        ", because this secondary may be behind its source. `snapshot save FILE --consistency stale` saves what it has"
     } else if problems.count() == 0 {
         "; check --endpoints"
     } else {

@@ -33,7 +33,7 @@ pub mod internal {
     pub use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
     pub use crate::point::{Restorable, StoredState};
     pub use crate::runtime::wall_time;
-    pub use crate::save::{Saved, download, finish, prune};
+    pub use crate::save::{Saved, confirm, download, finish, prune};
     pub use crate::shelf::{Shelf, resolve};
     pub use crate::sink::SnapshotSink;
     pub use crate::source::{BytesRead, open_either};

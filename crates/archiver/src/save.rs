@@ -1,4 +1,4 @@
-//! Saves a backup of a running cluster: [`download`] into a sink, then [`finish`], then [`prune`].
+//! Saves a backup of a running cluster: [`download`] into a sink, then [`finish`], [`confirm`] and [`prune`].
 
 use std::fs;
 use std::io::BufReader;
@@ -72,6 +72,19 @@ pub async fn finish(
     Ok(Saved { path: named(&about), about, totals, bytes })
 }
 
+/// Tells the cluster that a backup is stored, beginning with the member that has sent it. The backup is good even if nobody
+/// listens: the cluster then goes on advising one.
+pub async fn confirm(access: &ClusterAccess, sender: &Endpoint, saved: &Saved) {
+    let About { cluster_id, taken_unix_ms, .. } = saved.about;
+    let report = serde_json::json!({ "cluster_id": cluster_id, "taken_unix_ms": taken_unix_ms });
+    let others = access.endpoints.iter().filter(|endpoint| *endpoint != sender);
+    for endpoint in std::iter::once(sender).chain(others) {
+        if access.report(endpoint, "/v1/snapshot/stored", &report).await {
+            return;
+        }
+    }
+}
+
 /// Removes backups that need not be kept, and returns which. The bases of an archive stay.
 ///
 /// # Errors
@@ -109,8 +122,8 @@ pub async fn prune(
     pruned.await.map_err(|error| SaveError::NotPruned { saved: saved.path.clone(), error })
 }
 
-/// Writes the snapshot of the first endpoint that provides a whole one to `sink`. If this fails or is cancelled, call
-/// [`SnapshotSink::abort`].
+/// Writes the snapshot of the first endpoint that provides a whole one to `sink`, and returns that endpoint. If this fails or is
+/// cancelled, call [`SnapshotSink::abort`].
 ///
 /// # Errors
 /// No node provides a whole snapshot, or the sink fails.
@@ -120,7 +133,7 @@ pub async fn download(
     sink: &mut SnapshotSink,
     keyring: &Keyring,
     observer: &dyn ArchiveObserver,
-) -> Result<(), SaveError> {
+) -> Result<Endpoint, SaveError> {
     let (mut refusals, mut broken) = (Vec::new(), None);
     for endpoint in &access.endpoints {
         match tokio::time::timeout(
@@ -137,7 +150,7 @@ pub async fn download(
                     {
                         broken = Some(error);
                     }
-                    received => return received,
+                    received => return received.map(|()| endpoint.clone()),
                 }
             }
             Ok(Err(error)) => refusals.push((endpoint.clone(), SnapshotRefusal::Client(error))),

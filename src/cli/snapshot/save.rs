@@ -4,7 +4,7 @@ use std::io::stdout;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kuberaft_archiver::internal::{ClusterAccess, Shelf, SnapshotSink, download, finish, prune};
+use kuberaft_archiver::internal::{ClusterAccess, Shelf, SnapshotSink, confirm, download, finish, prune};
 use kuberaft_backup::internal::Retention;
 
 use super::super::CliError;
@@ -84,16 +84,25 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
             (Some(Destination::Output), None) => SnapshotSink::stream(Path::new("-"), Box::new(stdout()))?,
             (None, None) => return Err(CliError::Usage("pass a file, or a directory with --to".to_owned())),
         };
+        // Nothing shows what the reader of a pipe does with it.
+        let is_stored = !matches!(sink, SnapshotSink::Streams(_));
         let downloaded = async {
-            Ok(download(&access(&args.client)?, consistency, &mut sink, &keyring, &StderrObserver).await?)
+            let access = access(&args.client)?;
+            let sender = download(&access, consistency, &mut sink, &keyring, &StderrObserver).await?;
+            Ok((access, sender))
         };
-        if let Err(error) = unless_interrupted(downloaded).await {
-            sink.abort(&StderrObserver).await;
-            return Err(error);
-        }
+        let (access, sender) = match unless_interrupted(downloaded).await {
+            Ok(downloaded) => downloaded,
+            Err(error) => {
+                sink.abort(&StderrObserver).await;
+                return Err(error);
+            }
+        };
         let saved = finish(args.file.as_deref(), shelf.as_ref(), sink, &keyring, &StderrObserver).await?;
         if consistency == Consistency::Stale {
             note!("warning: no quorum has confirmed this backup; another member may have a later revision");
+        } else if is_stored {
+            confirm(&access, &sender, &saved).await;
         }
         let RetentionFlags { keep, keep_for } = args.retention;
         let removed = match &shelf {

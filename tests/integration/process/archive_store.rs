@@ -160,3 +160,26 @@ fn a_restore_fetches_many_objects_in_one_round_trip() {
     let round_trips = setting.bucket.lock().unwrap().round_trips - before;
     assert!(round_trips <= 25, "{round_trips} round trips, with the listings and the base");
 }
+
+#[test]
+fn a_backup_that_the_store_refuses_does_not_end_the_advice() {
+    let setting = Setting::start();
+    let node = &setting.cluster.nodes[0];
+    let is_advised = || node.fetch("/v1/status").1.contains("no_recent_backup");
+    let save = |place: &[&str]| {
+        let mut command = setting.command();
+        command.args(["snapshot", "save", "--endpoints", &node.client.address()]).args(place);
+        command.output().unwrap().status.success()
+    };
+    setting.bucket.lock().unwrap().quota_bytes = Some(0);
+    assert!(!save(&["--to", URL]));
+    assert!(save(&["-"]) && save(&["stale", "--consistency=stale"]));
+    runtime().block_on(crate::etcd::migration::save(&node.client.address()));
+    // A backup would count with the supervisor's next survey, and nothing shows that there was one.
+    std::thread::sleep(Duration::from_secs(3));
+    assert!(is_advised());
+
+    setting.bucket.lock().unwrap().quota_bytes = None;
+    assert!(save(&["--to", URL]));
+    until("the advice ends", || (!is_advised()).then_some(()));
+}

@@ -329,3 +329,58 @@ fn watch_from(node: &Node, start: Revision, count: usize) -> Result<Vec<Revision
         .block_on(async { tokio::time::timeout(PATIENCE, watch).await })
         .expect("the watcher hears nothing")
 }
+
+#[test]
+fn etcds_snapshot_call_fails_without_a_quorum_and_names_the_way_to_a_stale_backup() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    let survivor = &cluster.nodes[0];
+    until("the call is refused for good", || {
+        let (_, response) = survivor.call_etcd("maintenance/snapshot", &serde_json::json!({}));
+        assert!(!response.contains("blob"), "a backup was sent");
+        response.contains("--consistency stale").then_some(())
+    });
+}
+
+#[test]
+fn a_backup_of_a_standby_has_the_writes_of_its_source_or_fails() {
+    let mut primary = Cluster::start(1);
+    let standby = Cluster::start_with(1, &["--follow", &primary.addresses()[0]]);
+    let written = primary.nodes[0].put("a", "v").unwrap().revision;
+    let saved = standby.command(&["snapshot", "save", "backup"]);
+    assert_eq!(json(&String::from_utf8_lossy(&saved.stdout))["revision"], written.0);
+
+    primary.nodes[0].kill();
+    let refused = standby.command(&["snapshot", "save", "backup", "--timeout=2s"]);
+    let told = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && told.contains("--consistency stale"), "{told}");
+    standby.insist(&["snapshot", "save", "backup", "--consistency=stale"], &[]);
+}
+
+#[test]
+fn a_member_that_runs_as_etcd_sends_its_own_state_without_a_quorum() {
+    let mut cluster = Cluster::prepare(3, &[]);
+    let peers: Vec<_> =
+        cluster.nodes.iter().map(|node| format!("{}=http://{}", node.name, node.peer.address())).collect();
+    for node in &mut cluster.nodes {
+        let (name, client, peer) = (&node.name, node.client.address(), node.peer.address());
+        let script = format!(
+            "exec \"$0\" etcd --name={name} --data-dir='{}' --listen-client-urls=http://{client} \
+             --listen-peer-urls=http://{peer} --initial-advertise-peer-urls=http://{peer} --initial-cluster={}",
+            node.data().display(),
+            peers.join(",")
+        );
+        node.wrapper = ["sh", "-c", &script].map(str::to_owned).into();
+    }
+    cluster.start_all();
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    until("the survivor sends a backup", || {
+        cluster.nodes[0]
+            .call_etcd("maintenance/snapshot", &serde_json::json!({}))
+            .1
+            .contains("blob")
+            .then_some(())
+    });
+}

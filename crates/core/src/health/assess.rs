@@ -245,21 +245,22 @@ impl ClusterPicture<'_> {
         findings
     }
 
-    fn of_backups(&self) -> Option<Finding> {
+    fn of_backups(&self) -> impl Iterator<Item = Finding> {
         // An archiver moves between members, so only its latest report counts.
         let latest =
             self.heard().filter_map(|(.., conditions)| conditions.archive).min_by_key(|news| news.age_ms);
-        Some(match latest {
+        let of_archive = match latest {
             Some(news) if news.age_ms > ARCHIVE_LATE_MIN_MS.max(news.interval_ms.saturating_mul(3)) => {
-                FindingCode::ArchiveLate
-                    .about("", &format!("its last report is {} s old", news.age_ms / 1000))
+                let detail = format!("its last report is {} s old", news.age_ms / 1000);
+                Some(FindingCode::ArchiveLate.about("", &detail))
             }
-            Some(news) if !news.has_base => FindingCode::ArchiveWithoutBase.about("", ""),
-            None if self.backup_age.is_none_or(|age| age > BACKUP_AGE_MAX) => {
-                FindingCode::NoRecentBackup.about("", "")
-            }
-            Some(_) | None => return None,
-        })
+            Some(news) if !news.has_base => Some(FindingCode::ArchiveWithoutBase.about("", "")),
+            Some(_) | None => None,
+        };
+        // An archiver that merely runs may have stored nothing.
+        let is_archived = latest.is_some() && of_archive.is_none();
+        let is_backed_up = is_archived || self.backup_age.is_some_and(|age| age <= BACKUP_AGE_MAX);
+        of_archive.into_iter().chain((!is_backed_up).then(|| FindingCode::NoRecentBackup.about("", "")))
     }
 
     fn of_layout(&self) -> impl Iterator<Item = FindingCode> {

@@ -11,6 +11,7 @@ pub type ConnectedFor = Arc<dyn Fn(NodeId) -> Option<Duration> + Send + Sync>;
 /// Limits of transactions and of changes of members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct RuleSettings {
     /// Compares of a transaction, and operations in each of its branches. Default [`TXN_OPS_MAX`].
     pub txn_ops_max: usize,
@@ -19,6 +20,8 @@ pub struct RuleSettings {
     pub settle_time: Option<Duration>,
     /// Hash the store at each compaction, as etcd does, and return that from `HashKV`. It reads every key. Default false.
     pub hashes_compactions: bool,
+    /// Without a quorum, etcd's `Snapshot` sends this member's own state, as etcd does, instead of failing. Default false.
+    pub sends_local_snapshot: bool,
     /// Calls of etcd's API wait until the node has been ready once. Default false.
     pub(super) waits_until_ready: bool,
     /// Large values of new writes are compressed, once the feature level allows it. Default true.
@@ -31,6 +34,7 @@ impl Default for RuleSettings {
             txn_ops_max: TXN_OPS_MAX,
             settle_time: None,
             hashes_compactions: false,
+            sends_local_snapshot: false,
             waits_until_ready: false,
             compresses: true,
         }

@@ -25,7 +25,7 @@ use crate::kv::access::AccessChange;
 use crate::kv::follow::FollowChange;
 use crate::kv::{Keys, RevisionError};
 use crate::membership::AdminRequest;
-use crate::service::RequestError;
+use crate::service::{RequestError, RequestFailure};
 use crate::source::AccessResponse;
 use crate::types::{Consistency, NodeId, Revision};
 
@@ -33,6 +33,14 @@ use crate::types::{Consistency, NodeId, Revision};
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Hashing gigabytes takes longer than a request may.
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The code is not `Unavailable`, after which etcdctl would try this member again without end.
+fn refuse_stale_backup(why: &str) -> Status {
+    Status::failed_precondition(format!(
+        "{why}, so a backup could lack acknowledged writes. Use another member, or save this one's state on purpose with \
+         `kuberaft snapshot save FILE --consistency stale`"
+    ))
+}
 
 impl Call {
     /// Serves the part of an alarm call that is about `CORRUPT`, with which a standby fences this cluster.
@@ -184,18 +192,25 @@ impl Call {
         let replica = self.service.handle()?.clone();
         // After `Unavailable`, etcdctl would try this member again without end.
         self.service.oversight.check_fit().map_err(|error| Status::failed_precondition(error.detail))?;
-        // etcd sends a member's own state, and its users count on that to rescue a cluster.
-        let consistency = if self.permit.waits_for_leader && self.service.health().has_lost_quorum().await {
+        let has_lost_quorum = self.permit.waits_for_leader && self.service.health().has_lost_quorum().await;
+        let consistency = if !has_lost_quorum {
+            Consistency::Linearizable
+        } else if self.service.maintenance().sends_local_snapshot() {
+            // etcd sends a member's own state, and its users count on that to rescue a cluster.
             tracing::warn!("sending a backup without a quorum: it may lack acknowledged writes");
             Consistency::Stale
         } else {
-            Consistency::Linearizable
+            return Err(refuse_stale_backup("this member has no quorum"));
         };
         let backup = self
             .service
             .maintenance()
             .snapshot(&self.permit, write_etcd_snapshot, consistency, self.deadline())
-            .await?;
+            .await
+            .map_err(|error| match error.failure {
+                RequestFailure::Source => refuse_stale_backup(&error.detail),
+                _ => error.into(),
+            })?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
         let responses = backup.pieces.map(move |piece| match piece {
             Ok(blob) => Ok(SnapshotResponse { header, blob, version: version.clone(), ..Default::default() }),

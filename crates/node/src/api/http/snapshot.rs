@@ -1,5 +1,5 @@
-//! `GET /v1/snapshot` and `GET /v1/archive`: the whole state as a file, and the entries that follow. An archiver reports
-//! back with `PUT /v1/archive/progress`.
+//! `GET /v1/snapshot` and `GET /v1/archive`: the whole state as a file, and the entries that follow. Clients report
+//! back what they have stored, with `PUT /v1/snapshot/stored` and `PUT /v1/archive/progress`.
 
 use std::convert::Infallible;
 
@@ -21,8 +21,8 @@ use crate::service::Backup;
 /// The member's clock.
 const X_TIME: HeaderName = HeaderName::from_static("x-kuberaft-time");
 
-/// A progress report is four numbers.
-const PROGRESS_BYTES_MAX: usize = 1 << 10;
+/// A report is a few numbers.
+const REPORT_BYTES_MAX: usize = 1 << 10;
 
 /// `GET /v1/snapshot`.
 pub(super) async fn snapshot(call: &Call, request: Request) -> HttpResult {
@@ -43,6 +43,14 @@ pub(super) async fn snapshot(call: &Call, request: Request) -> HttpResult {
     Ok((headers, Body::from_stream(pieces)).into_response())
 }
 
+/// `PUT /v1/snapshot/stored`.
+pub(super) async fn stored(call: &Call, request: Request) -> HttpResult {
+    let time = call.time(Parameters::parse(request.uri().query(), &["timeout"])?.timeout);
+    let body = read_json(call, request, REPORT_BYTES_MAX, time).await?;
+    call.service.maintenance().note_backup(parse(&body.bytes)?)?;
+    Ok(json(&serde_json::json!({})))
+}
+
 /// `GET /v1/archive`.
 pub(super) async fn archive(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["from", "timeout"])?;
@@ -59,7 +67,7 @@ pub(super) async fn archive(call: &Call, request: Request) -> HttpResult {
 /// `PUT /v1/archive/progress`.
 pub(super) async fn progress(call: &Call, request: Request) -> HttpResult {
     let time = call.time(Parameters::parse(request.uri().query(), &["timeout"])?.timeout);
-    let body = read_json(call, request, PROGRESS_BYTES_MAX, time).await?;
+    let body = read_json(call, request, REPORT_BYTES_MAX, time).await?;
     call.service.maintenance().note_archive(parse(&body.bytes)?)?;
     Ok(json(&serde_json::json!({})))
 }

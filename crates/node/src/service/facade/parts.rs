@@ -126,6 +126,7 @@ impl Parts {
             local: local.clone(),
             meters: meters.clone(),
             access: access.clone(),
+            following: following.clone(),
             state: service.maintenance.clone(),
         });
         let promotion = Arc::new(PromotionOps {

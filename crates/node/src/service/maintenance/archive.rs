@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use kuberaft_core::internal::ArchiveNews;
+use kuberaft_core::internal::{ArchiveId, ArchiveNews, News};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::MaintenanceOps;
 use crate::driver::internal::InternalHandle;
+use crate::driver::unix_ms;
 use crate::service::local::reads::read_refused;
 use crate::service::time::left;
-use crate::service::{ErrorCode, Permit, RequestError};
+use crate::service::{Permit, RequestError};
 use crate::types::{ClusterId, LogIndex};
 
 /// The pause between two pages once the reader has caught up. Empty pages tell it that the member is in touch.
@@ -29,6 +30,11 @@ pub(crate) struct ArchiveProgress {
     base_time_ms: Option<u64>,
     /// The archiver's time between uploads.
     interval_ms: u64,
+    #[serde(default, skip_serializing)]
+    archive_id: ArchiveId,
+    /// The last entry that was uploaded, whether or not it can be restored yet. Without it, `last_index` counts.
+    #[serde(skip_serializing)]
+    stored_index: Option<LogIndex>,
 }
 
 /// An archiver's latest report, and its age.
@@ -59,14 +65,18 @@ impl ArchiveReports {
 }
 
 impl MaintenanceOps {
-    /// Keeps an archiver's report in this node's memory. It is not replicated, because the archiver would then have to archive it.
+    /// Keeps an archiver's report in this node's memory, and has all members keep the log that follows. It is not a log entry,
+    /// because the archiver would then have to archive it.
     pub(crate) fn note_archive(&self, progress: ArchiveProgress) -> Result<(), RequestError> {
-        let (cluster_id, ..) = self.local.handle()?.identity();
-        if progress.cluster_id != cluster_id {
-            let detail =
-                format!("the report is about cluster {}, but this is {cluster_id}", progress.cluster_id);
-            return Err(RequestError::new(ErrorCode::Invalid, detail));
+        self.check_own(progress.cluster_id)?;
+        if let Some(taken_unix_ms) = progress.base_time_ms {
+            self.count_backup(taken_unix_ms);
         }
+        self.local.oversight.tell(News::Archived {
+            archive: progress.archive_id,
+            stored: progress.stored_index.unwrap_or(progress.last_index),
+            unix_ms: unix_ms(),
+        });
         *self.state.archive.0.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((progress, Instant::now()));
         Ok(())

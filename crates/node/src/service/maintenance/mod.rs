@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
+use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::task::spawn_blocking;
@@ -21,6 +22,7 @@ use self::archive::ArchiveReports;
 use self::compaction_hashes::CompactionHashes;
 use self::snapshot_slots::{DownloadSlot, SnapshotSlots};
 use super::access::AccessOps;
+use super::follow::FollowOps;
 use super::local::LocalReplica;
 use super::local::reads::read_refused;
 use super::meters::MeterOps;
@@ -72,11 +74,20 @@ pub struct Backup<S> {
     pub pieces: S,
 }
 
+/// A client's word that a backup is in its place. A member sees the bytes leave, but not whether they arrive.
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(crate) struct StoredBackup {
+    cluster_id: ClusterId,
+    /// Without it, the backup was just taken.
+    taken_unix_ms: Option<u64>,
+}
+
 /// Snapshots, archives, hashes, events and the log.
 pub(crate) struct MaintenanceOps {
     pub(super) local: Arc<LocalReplica>,
     pub(super) meters: Arc<MeterOps>,
     pub(super) access: Arc<AccessOps>,
+    pub(super) following: Arc<FollowOps>,
     pub(super) state: Arc<Upkeep>,
 }
 
@@ -87,6 +98,11 @@ impl MaintenanceOps {
     /// The level is malformed.
     pub(crate) fn change_log_level(level: &str) -> Result<(), RequestError> {
         logging::set_filter(level).map_err(|error| RequestError::new(ErrorCode::Invalid, error.to_string()))
+    }
+
+    /// Returns [`RuleSettings::sends_local_snapshot`](crate::service::RuleSettings).
+    pub(crate) fn sends_local_snapshot(&self) -> bool {
+        self.local.rules.sends_local_snapshot
     }
 
     /// A snapshot, streamed while the cluster continues to serve.
@@ -105,9 +121,12 @@ impl MaintenanceOps {
             .await?;
         // Even a stale one: it could hang halfway, when the client can no longer turn to another member.
         self.local.oversight.check_fit()?;
-        drop(self.local.fresh(consistency, deadline).await?);
+        drop(match consistency {
+            // At a secondary, that includes the writes which its source has acknowledged.
+            Consistency::Linearizable => self.following.current(deadline).await?,
+            Consistency::Stale => self.local.fresh(consistency, deadline).await?,
+        });
         let save = replica.stale_snapshot(left(deadline)?).await.map_err(read_refused)?;
-        let oversight = Arc::clone(&self.local.oversight);
         let (cluster_id, revision) = (save.about().cluster_id, save.about().revision);
         let (pieces_in, pieces) = mpsc::channel(PIECES_AHEAD);
         let (end_in, end) = oneshot::channel();
@@ -116,9 +135,6 @@ impl MaintenanceOps {
         spawn_blocking(move || {
             // What the snapshot holds is released before its slot is free.
             let is_whole = in_background(|| send(format, save, &runtime, &pieces_in, &turn, &payer));
-            if is_whole && consistency == Consistency::Linearizable {
-                oversight.backup_unix_ms.store(unix_ms(), Ordering::Relaxed);
-            }
             drop(turn);
             drop(pieces_in);
             let _ = end_in.send(is_whole);
@@ -145,6 +161,28 @@ impl MaintenanceOps {
     ) -> Result<Backup<impl Stream<Item = io::Result<Bytes>> + use<>>, RequestError> {
         let backup = self.snapshot_by(permit, format, consistency, deadline).await?;
         self.access.require_root(permit, deadline).await.map(|()| backup)
+    }
+
+    /// Counts a backup of this cluster as stored, which ends the finding `no_recent_backup` at all members.
+    pub(crate) fn note_backup(&self, backup: StoredBackup) -> Result<(), RequestError> {
+        self.check_own(backup.cluster_id)?;
+        self.count_backup(backup.taken_unix_ms.unwrap_or_else(unix_ms));
+        Ok(())
+    }
+
+    fn count_backup(&self, taken_unix_ms: u64) {
+        // A time in the future would hide all later reports.
+        self.local.oversight.backup_unix_ms.fetch_max(taken_unix_ms.min(unix_ms()), Ordering::Relaxed);
+    }
+
+    /// Refuses a report about another cluster.
+    fn check_own(&self, reported: ClusterId) -> Result<(), RequestError> {
+        let (cluster_id, ..) = self.local.handle()?.identity();
+        if reported == cluster_id {
+            return Ok(());
+        }
+        let detail = format!("the report is about cluster {reported}, but this is {cluster_id}");
+        Err(RequestError::new(ErrorCode::Invalid, detail))
     }
 
     /// What this node observes, from behind the event of number `after` on, until the replica ends or the server stops.
