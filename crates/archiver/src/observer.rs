@@ -67,6 +67,8 @@ pub enum ArchiveNotice<'a> {
     Restore(RestoreNotice<'a>),
     /// A replay has ended at this state. `unix_ms` is the time of the last stamp, for a revision whose own time is not known.
     Replayed { revision: Revision, made: Option<WallTime>, unix_ms: u64 },
+    /// The newest backup of a place has turned out to be unreadable behind its head. The error follows.
+    NewestUnreadable,
     /// The history of a key begins with this backup.
     TracedFrom(&'a About),
     /// A member did not begin its snapshot in time, and the next one is asked.

@@ -70,7 +70,13 @@ impl StoredState<'_> {
     pub async fn view(&self) -> Result<View, ReadError> {
         Ok(match self.find().await? {
             Restorable::Replayed(_, state) => state.replayed.cut.view,
-            Restorable::File(file) => self.load(&file)?.finish().cut.view,
+            Restorable::File(file) => {
+                let loaded = self.load(&file);
+                if loaded.is_err() && file != self.path {
+                    self.observer.notice(ArchiveNotice::NewestUnreadable);
+                }
+                loaded?.finish().cut.view
+            }
         })
     }
 

@@ -12,7 +12,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use kuberaft_archiver::internal::{Restorable, open_either, resolve};
+use kuberaft_archiver::internal::{ArchiveNotice, ArchiveObserver, Restorable, open_either, resolve};
 use kuberaft_backup::internal::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
 use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
@@ -178,7 +178,12 @@ fn restore_file(args: &Restore) -> Result<(), CliError> {
         })? {
             Restorable::File(file) => {
                 let (from, bytes) = open_either(&file, scratch.parent(), scratch, &keyring, &StderrObserver)?;
-                restore_backup(restoration, &file, from, &args.target, || bytes.so_far())
+                let restored = restore_backup(restoration, &file, from, &args.target, || bytes.so_far());
+                if file != args.file && matches!(restored, Err(CliError::Restore(RestoreError::File { .. })))
+                {
+                    StderrObserver.notice(ArchiveNotice::NewestUnreadable);
+                }
+                restored
             }
             Restorable::Replayed(file, state) => {
                 let from = as_backup(&state.base, state.replayed).map_err(RestoreError::System)?;

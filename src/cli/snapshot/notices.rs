@@ -40,6 +40,9 @@ impl ArchiveObserver for StderrObserver {
                 let time = utc(unix_ms);
                 note!("replayed the archive to revision {revision}, which a member had by about {time}");
             }
+            ArchiveNotice::NewestUnreadable => note!(
+                "the newest backup cannot be read. To do without its writes, pass --accept-end or name an older backup"
+            ),
             ArchiveNotice::TracedFrom(base) => {
                 note!(
                     "note: this history is complete from revision {}, at {}",
@@ -123,7 +126,7 @@ fn show_archiver(to: &Path, event: ArchiverEvent<'_>) {
         ArchiverEvent::Retrying(error) => note!("warning: {error}; trying again"),
         ArchiverEvent::Gap { first, last } => {
             note!(
-                "warning: the archive has a gap, entries {first} to {last}; raise the members' --log-retention-bytes"
+                "warning: the archive has a gap, entries {first} to {last}, because no member has kept them. It continues with a new base backup"
             );
         }
         ArchiverEvent::RolledBack { abandoned, shared } => {

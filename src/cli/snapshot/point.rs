@@ -24,10 +24,6 @@ pub(in crate::cli) struct PointFlags {
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "to_revision", help_heading = "Archive")]
     to_time: Option<RestoreGoal>,
 
-    /// If the archive ends, has a gap or is damaged before the target, take the last state before that
-    #[arg(long, help_heading = "Archive")]
-    accept_end: bool,
-
     #[command(flatten)]
     pub(in crate::cli) archive: ArchiveChoice,
 }
@@ -35,6 +31,10 @@ pub(in crate::cli) struct PointFlags {
 /// The flags that choose one history among those in a place, and decrypt it.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ArchiveChoice {
+    /// Take the last state that can be read, if the archive ends or breaks before the target, or a newer backup is unreadable
+    #[arg(long, help_heading = "Archive")]
+    accept_end: bool,
+
     /// The cluster to read, if the location holds backups of several clusters
     #[arg(long, value_name = "ID", help_heading = "Archive")]
     cluster: Option<ClusterId>,
@@ -50,13 +50,18 @@ pub(in crate::cli) struct ArchiveChoice {
 impl PointFlags {
     pub(in crate::cli) fn point(&self) -> RestorePoint {
         let goal = self.to_revision.or(self.to_time).unwrap_or_default();
-        RestorePoint { goal, accepts_end: self.accept_end, ..self.archive.point() }
+        RestorePoint { goal, ..self.archive.point() }
     }
 }
 
 impl ArchiveChoice {
     pub(in crate::cli) fn point(&self) -> RestorePoint {
-        RestorePoint { cluster: self.cluster, timeline: self.timeline, ..RestorePoint::default() }
+        RestorePoint {
+            goal: RestoreGoal::End,
+            cluster: self.cluster,
+            timeline: self.timeline,
+            accepts_end: self.accept_end,
+        }
     }
 }
 

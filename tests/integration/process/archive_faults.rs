@@ -52,6 +52,12 @@ fn metric(port: &Port, name: &str) -> Option<u64> {
     page.lines().find_map(|line| line.strip_prefix(&format!("kuberaft_archive_{name} "))?.parse().ok())
 }
 
+/// Waits until backups get another name.
+fn next_second() {
+    let second = jiff::Timestamp::now().as_second();
+    until("the next second", || (jiff::Timestamp::now().as_second() > second).then_some(()));
+}
+
 fn copy_volume(node: &Node, directory: &Path) {
     assert!(
         Command::new("cp").arg("-a").arg(node.data()).arg(directory.join("copy")).status().unwrap().success()
@@ -173,7 +179,12 @@ fn a_damaged_newest_base_is_bypassed_and_replaced() {
     archived(&cluster, 1, &[]);
     cluster.nodes[0].put("a", "v").unwrap();
     until("a second base", || (archived(&cluster, 2, &[]) == 2).then_some(()));
+    process.terminate();
+    // Only a log that ends after the base's second shows that nothing is missing.
+    next_second();
+    let mut process = archiver(&cluster, &[]);
     cluster.nodes[0].put("b", "v").unwrap();
+    archived(&cluster, 3, &[]);
     process.terminate();
     let newest = bases(directory).pop().unwrap();
     let whole = fs::read(&newest).unwrap();
@@ -191,6 +202,93 @@ fn a_damaged_newest_base_is_bypassed_and_replaced() {
     cluster.nodes[0].put("c", "v").unwrap();
     let _process = archiver(&cluster, &[]);
     assert_eq!(archived(&cluster, 4, &[]), 4, "the newest base is a new one");
+}
+
+#[test]
+fn no_reader_passes_over_a_newer_backup_that_it_cannot_read() {
+    for has_log in [true, false] {
+        let cluster = start_node();
+        let directory = cluster.directory.path();
+        let save =
+            |flags: &[&str]| cluster.insist(&[&["snapshot", "save", "--to=archive"], flags].concat(), &[]);
+        cluster.nodes[0].put("early", "v").unwrap();
+        if has_log {
+            let mut process = archiver(&cluster, &[]);
+            until_restored(directory, &["--to-time", &now()], "early");
+            process.terminate();
+        } else {
+            save(&[]);
+        }
+        next_second();
+        cluster.nodes[0].put("late", "v").unwrap();
+        save(&[]);
+        assert_eq!(restored(directory, &[]), "early late");
+
+        let newest = bases(directory).pop().unwrap();
+        let whole = fs::read(&newest).unwrap();
+        let without_key = b"age-encryption.org/v1\n-> X25519 ";
+        for unreadable in [&whole[..whole.len() - 20], &whole[..20], without_key] {
+            fs::write(&newest, unreadable).unwrap();
+            for reader in [
+                &["export", "--from=archive"][..],
+                &["get", "early", "--from=archive"],
+                &["history", "early", "--from=archive"],
+                &["snapshot", "restore", "archive", "--name=1", "--data-dir=new"],
+            ] {
+                let told = fail(directory, reader, 1);
+                assert!(told.contains("--accept-end"), "{reader:?}: {told}");
+            }
+            assert!(!directory.join("new").exists());
+            assert_eq!(restored(directory, &["--accept-end"]), "early");
+            succeed(directory, &["history", "early", "--from=archive", "--accept-end"]);
+        }
+    }
+}
+
+#[test]
+fn no_reader_passes_over_the_end_of_a_log_that_it_cannot_read() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    let mut process = archiver(&cluster, &[]);
+    archived(&cluster, 1, &[]);
+    cluster.nodes[0].put("early", "v").unwrap();
+    until_restored(directory, &[], "early");
+    cluster.nodes[0].put("late", "v").unwrap();
+    process.terminate();
+    let newest = objects(&directory.join("archive")).pop().unwrap();
+    fs::write(&newest, "damaged").unwrap();
+    assert!(fail(directory, &["history", "late", "--from=archive"], 1).contains("--accept-end"));
+
+    // A later format has other names, also for its heartbeats.
+    for file in fs::read_dir(newest.parent().unwrap()).unwrap().map(|file| file.unwrap().path()) {
+        if file >= newest {
+            fs::rename(&file, file.with_extension("x3.log")).unwrap();
+        }
+    }
+    let told = fail(directory, &export(&[]), 1);
+    assert!(told.contains("unknown format") && told.contains("--accept-end"), "{told}");
+    assert_eq!(restored(directory, &["--accept-end"]), "early");
+}
+
+#[test]
+fn the_earliest_restorable_time_stays_when_the_archiver_of_an_idle_cluster_restarts() {
+    let cluster = start_node();
+    let directory = cluster.directory.path();
+    cluster.nodes[0].put("a", "v").unwrap();
+    let reported = [(); 2].map(|()| {
+        let (port, began) = (Port::reserve(), jiff::Timestamp::now().as_second().unsigned_abs());
+        let mut process = archiver(&cluster, &["--base-interval=1s", "--metrics-addr", &port.address()]);
+        until_restored(directory, &["--to-time", &now()], "a");
+        until("it has taken later bases", || {
+            metric(&port, "base_timestamp_seconds").filter(|taken| *taken > began + 2)
+        });
+        let from = metric(&port, "restorable_from_timestamp_seconds").unwrap();
+        process.terminate();
+        from
+    });
+    assert_eq!(reported[0], reported[1]);
+    let earliest = jiff::Timestamp::from_second(reported[1].cast_signed()).unwrap().to_string();
+    assert_eq!(restored(directory, &["--to-time", &earliest]), "a");
 }
 
 #[test]

@@ -62,6 +62,8 @@ pub(super) struct ItemState {
 #[derive(Clone, Default)]
 pub(super) struct Catalog {
     pub(super) items: BTreeMap<Item, ItemState>,
+    /// Log objects of an unknown format, each with the last entry that it may have.
+    pub(super) unknown: Vec<(LogIndex, StoreFailure)>,
     /// By index, then by time.
     bases: Vec<Base>,
     /// In the order of the log. They overlap where two archivers have written.

@@ -18,6 +18,20 @@ pub enum PointError {
     /// A log object before the goal cannot be read, and nothing leads around it.
     #[error("{0}. --accept-end restores the last state before that")]
     Damaged(StoreFailure),
+    /// The store does not serve a log object before the goal.
+    #[error("{0}. Try again, or choose an earlier state with --to-revision")]
+    Unavailable(StoreFailure),
+    /// A file that may be newer than the result cannot be read.
+    #[error(
+        "{0}. That file may have later writes than all that can be read. Try again once it is readable, or pass --accept-end \
+         or name an older backup to do without them"
+    )]
+    NewerUnreadable(StoreFailure),
+    /// A history ends with the log, and would lack what only this backup has.
+    #[error(
+        "the backup {name} is newer than the archived log. Read that file, or pass --accept-end for the history up to the log's end"
+    )]
+    LogEndsBefore { name: String },
     /// Nothing there has the name of a backup.
     #[error("{} holds no backup ({PREFIX}…{SUFFIX}){}", place.display(), single_object_hint(place))]
     NoBackup { place: PathBuf },

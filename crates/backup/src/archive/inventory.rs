@@ -119,6 +119,7 @@ pub async fn inventory(store: &dyn ArchiveStore, reads_all: bool) -> Result<Inve
             inventory.broken.extend(route.is_none().then_some(cluster_id));
         }
         inventory.gaps.extend(reader.catalog().gaps().map(|(first, last)| (cluster_id, first, last)));
+        inventory.failures.extend(reader.catalog().unknown.iter().map(|(_, failure)| failure.clone()));
         inventory.failures.extend(reader.take_found().into_iter().map(|(_, failure)| failure));
     }
     // Retention may have removed one meanwhile.

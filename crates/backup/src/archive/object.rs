@@ -54,6 +54,8 @@ pub(super) enum ObjectError {
     Page(#[from] ArchiveError),
     #[error("it is damaged: it has other entries than its name says")]
     OtherEntries,
+    #[error("its name has an unknown format; a newer version of kuberaft may have written it")]
+    UnknownName,
     #[error("it is damaged: it ends at entry {0}")]
     WrongEnd(LogIndex),
 }
@@ -208,6 +210,14 @@ impl LogObject {
             Err(ObjectError::WrongEnd(reached.index))
         }
     }
+}
+
+/// Returns the last entry that a file may have whose name [`LogObject::parse`] refuses, or `None` if it is no log object at all.
+/// The names of all formats begin with the range of their entries.
+pub(super) fn claimed_end(name: &str) -> Option<LogIndex> {
+    const INDEX_DIGITS: usize = 20;
+    let index = |at: usize| name.get(at..at + INDEX_DIGITS)?.parse().ok().map(LogIndex);
+    index(0).and(index(INDEX_DIGITS + 1))
 }
 
 fn parse_times(text: &str) -> Option<ObjectTimes> {

@@ -11,13 +11,13 @@ use futures_util::{FutureExt, StreamExt};
 
 use super::catalog::{Catalog, Item, ItemState, Soundness};
 use super::entry_id::EntryId;
-use super::object::{LogObject, ObjectError, entry_at};
+use super::object::{LogObject, ObjectError, claimed_end, entry_at};
 use super::plan::route::Route;
 use super::ports::{ArchiveStore, StoreFailure, StoreFailureKind, StoredFile};
 use crate::names::Backup;
 use crate::replica::archive::{ArchiveError, ArchivePage};
 use crate::replica::snapshot::file::About;
-use crate::types::ClusterId;
+use crate::types::{ClusterId, LogIndex};
 
 /// Requests at a time, other than those for the log.
 pub(super) const PARALLEL_REQUESTS: usize = 8;
@@ -90,6 +90,7 @@ impl<'a> ArchiveReader<'a> {
             Backup::new(&file.name, 0).is_some_and(|backup| backup.is_of(self.cluster_id))
         };
         let backups = backups.into_iter().filter(is_own).map(|file| (Item::Base(file.name.clone()), file));
+        self.catalog.borrow_mut().unknown = log.iter().filter_map(|file| self.unknown(&file.name)).collect();
         let log = log.into_iter().filter_map(|file| Some((Item::Log(LogObject::parse(&file.name)?), file)));
         let vanished = self.merge(backups.chain(log).collect(), listing);
 
@@ -103,6 +104,14 @@ impl<'a> ArchiveReader<'a> {
         };
         stream::iter(unread).for_each_concurrent(PARALLEL_REQUESTS, describe).await;
         Ok(vanished)
+    }
+
+    /// Describes a file in the log's folder, if it is a log object of an unknown format.
+    fn unknown(&self, name: &str) -> Option<(LogIndex, StoreFailure)> {
+        let last = claimed_end(name).filter(|_| LogObject::parse(name).is_none())?;
+        let path = self.store.display(&format!("{}/{name}", LogObject::folder(self.cluster_id)));
+        let cause = Arc::new(Unreplayable { path, error: ObjectError::UnknownName });
+        Some((last, StoreFailure { kind: StoreFailureKind::Unreadable, cause }))
     }
 
     /// Refuses a backup of another cluster than its name says.

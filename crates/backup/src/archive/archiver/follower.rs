@@ -17,10 +17,11 @@ use crate::archive::catalog::Item;
 use crate::archive::entry_id::EntryId;
 use crate::archive::object::{LogObject, Timeline, entry_at};
 use crate::archive::plan::cutter::{Barrier, Cutter};
-use crate::archive::plan::target::is_shared;
+use crate::archive::plan::target::{is_shared, unreadable_newer};
 use crate::archive::plan::upkeep::not_before;
 use crate::archive::ports::{LogEnd, MemberPages};
 use crate::archive::reader::unless_unavailable;
+use crate::kv::internal::WallTime;
 use crate::replica::archive::ArchivePage;
 use crate::types::{LogIndex, Revision};
 
@@ -138,12 +139,18 @@ impl<'a, 'c> Follower<'a, 'c> {
         let is_restorable = async || archive.route().await.is_ok_and(|route| route.is_some());
         // If that round has brought entries, this one adds the heartbeat that says how far they reach.
         unless(self.round(), first(clock.sleep(STOP_ATTEMPT), deadline())).await;
+        // A restore refuses to pass over a damaged backup, until a heartbeat shows that the log is no older.
+        let is_in_doubt = || {
+            let unreadable =
+                |(_, end)| unreadable_newer(&archive.reader.catalog(), end, WallTime(0)).is_some();
+            archive.stored.get().is_some_and(unreadable)
+        };
         let settling = async {
             archive.audited(&archive.audit_done).await;
             // The audit may have found files of another history, which only a member can tell.
             drop(self.round().await);
             // The other tasks still run, so a base that is under way may yet complete.
-            while !is_restorable().await {
+            while !is_restorable().await || is_in_doubt() {
                 clock.sleep(Backoff::REQUEST.first()).await;
                 drop(self.round().await);
             }

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use crate::archive::catalog::{Base, Catalog};
+use crate::archive::catalog::{Base, Catalog, Item};
+use crate::archive::entry_id::EntryId;
 use crate::archive::error::PointError;
 use crate::archive::object::{LogObject, ObjectTimes, Timeline};
+use crate::archive::ports::StoreFailure;
 use crate::kv::internal::{ClockPeriod, TimeLocation, WallTime, locate};
+use crate::names::Backup;
 use crate::types::Revision;
 
 /// Clocks that are in order differ by less.
@@ -70,7 +73,7 @@ pub(in crate::archive) fn behind_but_later(catalog: &Catalog, now: WallTime) -> 
 
 /// Returns the backups that are newer than the whole log, such as one that was saved after the archiver had stopped.
 pub(in crate::archive) fn beyond_log(catalog: &Catalog, now: WallTime) -> Vec<&Base> {
-    let Some(last) = catalog.objects().last() else { return catalog.bases().iter().collect() };
+    let Some(last) = catalog.objects().last() else { return catalog.usable_bases().collect() };
     let is_outside = |base: &&Base| {
         catalog.timelines().all(|objects| {
             let (timeline, end) = objects[objects.len() - 1].place();
@@ -84,6 +87,35 @@ pub(in crate::archive) fn beyond_log(catalog: &Catalog, now: WallTime) -> Vec<&B
     let is_further =
         |base: &Base| last.timeline.number == Timeline::FIRST.number && base.id.index > last.last.index;
     catalog.usable_bases().filter(|base| is_further(base) || Some(*base) == latest).collect()
+}
+
+/// Returns why a file cannot be read that may be newer than the state after the entry `end`. The cluster had nothing newer at
+/// `current_at`, nor at the end of the log.
+pub(in crate::archive) fn unreadable_newer(
+    catalog: &Catalog,
+    end: EntryId,
+    current_at: WallTime,
+) -> Option<&StoreFailure> {
+    // When an object was written proves nothing by itself, since the archiver may have been catching up.
+    let logged_until = catalog.objects().iter().rev().find_map(|object| {
+        let until = object.period()?.until;
+        Some(object.written.map_or(until, |written| written.min(until)))
+    });
+    let current_at = current_at.max(logged_until.unwrap_or_default());
+    let timeline = catalog.objects().last().map_or(Timeline::FIRST, |last| last.timeline).number;
+    let may_be_newer = |name: &str| match catalog.base(name) {
+        // Only its name dates it, and that has whole seconds.
+        None => Backup::new(name, 0).is_some_and(|backup| !backup.is_before(current_at.unix_ms())),
+        Some(base) if base.id.matches(end) || catalog.has_entry(timeline, base.id) == Some(true) => false,
+        Some(base) => {
+            let is_further = timeline == Timeline::FIRST.number && base.id.index > end.index;
+            is_further || base.taken() > current_at
+        }
+    };
+    let backups =
+        catalog.items.keys().rev().filter(|item| matches!(item, Item::Base(name) if may_be_newer(name)));
+    let objects = catalog.unknown.iter().filter(|(last, _)| *last > end.index).map(|(_, failure)| failure);
+    backups.filter_map(|item| catalog.failure(item)).chain(objects).next()
 }
 
 /// Whether `revision` is known to mean the same in two timelines.

@@ -65,12 +65,15 @@ pub(in crate::archive) fn window(catalog: &Catalog, now: WallTime) -> Option<Res
         .and_then(LogObject::period)
         .filter(|period| !period.is_doubtful)
         .map(|period| period.from);
-    // An idle cluster had that state since long before.
+    // An idle cluster had that state since long before. Each run of an archiver leaves a heartbeat there, and the first one counts.
     let there = catalog
         .touching(timeline, first.id.index)
         .filter(|object| object.is_heartbeat() && object.last.matches(first.id));
-    let idle_from =
-        there.filter_map(LogObject::period).rfind(|period| !period.is_doubtful).map(|period| period.from);
+    let idle_from = there
+        .filter_map(LogObject::period)
+        .filter(|period| !period.is_doubtful)
+        .map(|period| period.from)
+        .min();
     let from = first.taken().min(idle_from.unwrap_or(first.taken())).max(first_dated.unwrap_or_default());
     let until = until.unwrap_or_default().min(now);
     Some(RestorableWindow {

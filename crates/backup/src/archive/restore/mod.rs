@@ -14,7 +14,7 @@ use super::object::{LogObject, Timeline};
 use super::plan::route::{Evidence, Router};
 use super::plan::target::{
     behind_but_later, beyond_log, is_contradicted, is_shared, newest_backup, taken_after_log,
-    timelines_of_revision,
+    timelines_of_revision, unreadable_newer,
 };
 use super::ports::{ArchiveStore, StoreFailure};
 use super::reader::ArchiveReader;
@@ -46,7 +46,7 @@ pub struct RestorePoint {
     pub cluster: Option<ClusterId>,
     /// The timeline to read, instead of the one that the goal implies.
     pub timeline: Option<u32>,
-    /// If the log ends or breaks before the goal, the last state before that will do.
+    /// If the log ends or breaks before the goal, or a newer backup cannot be read, the last state before that will do.
     pub accepts_end: bool,
 }
 
@@ -84,6 +84,13 @@ pub struct ReplayedState {
     pub trace: Vec<(Row, Option<WallTime>)>,
     /// Where the route ended.
     end: (u32, EntryId),
+}
+
+impl ReplayedState {
+    /// Returns a time at which the cluster had this state or an earlier one.
+    fn current_at(&self) -> WallTime {
+        WallTime::from_ms(self.base.taken_unix_ms)
+    }
 }
 
 /// The result of a restore.
@@ -126,7 +133,7 @@ impl RestoreContext<'_> {
     /// Replays the newest unbroken stretch of a timeline from its first base, and traces `key`. The goal of `point` is ignored.
     ///
     /// # Errors
-    /// Nothing of that timeline can be restored.
+    /// Nothing of that timeline can be restored, or something newer cannot be read.
     pub async fn trace(self, point: RestorePoint, key: Bytes) -> Result<Box<ReplayedState>, PointError> {
         let restore = Restore::open(self, point, Some(key)).await?;
         let last = restore.last_object();
@@ -145,10 +152,15 @@ impl RestoreContext<'_> {
         };
         let state =
             restore.replay(longest, ReplayGoal::End).await?.ok_or_else(|| restore.no_base(timeline))?;
-        restore.report_bypassed();
         if last.is_some_and(|last| !last.last.matches(state.end.1)) {
-            (self.notify)(RestoreNotice::StoppedShort);
+            let broken = restore.break_after(timeline, state.end.1, state.replayed.cut.view.revision());
+            restore.fall_short(broken.unwrap_or_else(|| restore.no_base(timeline)))?;
         }
+        if let Some(base) = restore.base_beyond_log().await?.filter(|base| !base.id.matches(state.end.1)) {
+            restore.fall_short(PointError::LogEndsBefore { name: base.name })?;
+        }
+        restore.check_is_newest(state.end.1, state.current_at())?;
+        restore.report_bypassed();
         Ok(state)
     }
 }
@@ -198,8 +210,38 @@ impl<'a> Restore<'a> {
         self.objects(&self.reader.catalog()).last().copied()
     }
 
+    /// Fails with `error`, unless the caller accepts an earlier state than the goal.
+    fn fall_short(&self, error: PointError) -> Result<(), PointError> {
+        if !self.point.accepts_end {
+            return Err(error);
+        }
+        self.notify(RestoreNotice::StoppedShort);
+        Ok(())
+    }
+
+    /// Fails if a file that could not be read may be newer than the state after the entry `end`.
+    fn check_is_newest(&self, end: EntryId, current_at: WallTime) -> Result<(), PointError> {
+        // Whoever names a timeline asks for the end of its log.
+        if self.point.timeline.is_some() {
+            return Ok(());
+        }
+        // A time in the future is wrong for certain, and would hide every later backup.
+        let current_at = if current_at.is_well_after(self.context.now) { WallTime(0) } else { current_at };
+        let unreadable = unreadable_newer(&self.reader.catalog(), end, current_at).cloned();
+        unreadable.map_or(Ok(()), |failure| self.fall_short(PointError::NewerUnreadable(failure)))
+    }
+
     async fn end(&self) -> Result<FoundState, PointError> {
-        let Some(last) = self.last_object() else { return self.newest_backup() };
+        let Some(last) = self.last_object() else { return self.newest_backup().await };
+        let found = self.newest_readable(last).await?;
+        if let FoundState::Replayed(state) = &found {
+            self.check_is_newest(state.end.1, state.current_at())?;
+        }
+        Ok(found)
+    }
+
+    /// Restores the end of the log, or a backup that is newer.
+    async fn newest_readable(&self, last: LogObject) -> Result<FoundState, PointError> {
         while let Some(base) = self.base_beyond_log().await? {
             if is_contradicted(&self.reader.catalog(), &base, self.context.now) {
                 return Err(PointError::StrayBackup { name: base.name, timeline: last.timeline.number });
@@ -232,20 +274,23 @@ impl<'a> Restore<'a> {
     }
 
     /// Chooses among backups without a log. They are not loaded, so that their restore needs little memory.
-    fn newest_backup(&self) -> Result<FoundState, PointError> {
-        let catalog = self.reader.catalog();
-        let newest =
-            newest_backup(&beyond_log(&catalog, self.context.now), self.context.now)?.map(|base| &base.name);
-        // An older backup would lack writes, so it does not stand in for a newer one that cannot be read.
-        let unreadable = catalog
-            .headless()
-            .last()
-            .filter(|name| Some(*name) > newest && (!self.point.accepts_end || newest.is_none()));
-        if let Some(failure) = unreadable.and_then(|name| catalog.failure(&Item::Base(name.clone()))) {
-            return Err(failure.clone().into());
+    async fn newest_backup(&self) -> Result<FoundState, PointError> {
+        while let Some(base) = self.base_beyond_log().await? {
+            // Damage behind the head would only show during the restore, too late to go on to an older backup.
+            if self.point.accepts_end {
+                let verified = self.context.store.verify(base.name.clone()).await;
+                if let Err(failure) = verified {
+                    self.reader.condemn(&base.item(), &failure);
+                    continue;
+                }
+            }
+            self.check_is_newest(base.id, base.taken())?;
+            return Ok(FoundState::Backup(base.name));
         }
-        let name = newest.ok_or_else(|| PointError::NoBackup { place: self.context.store.display("") })?;
-        Ok(FoundState::Backup(name.clone()))
+        let catalog = self.reader.catalog();
+        let failure = catalog.items.keys().rev().find_map(|item| catalog.failure(item)).cloned();
+        Err(failure
+            .map_or_else(|| PointError::NoBackup { place: self.context.store.display("") }, Into::into))
     }
 
     async fn base_beyond_log(&self) -> Result<Option<Base>, PointError> {

@@ -39,7 +39,7 @@ impl Restore<'_> {
                 Item::Base(_) => ArchiveBug::NeedsNewestBase.is(self.context.bug),
             };
             if gives_up {
-                return Err(failure.into());
+                return Err(PointError::Unavailable(failure));
             }
             self.reader.condemn(&item, &failure);
         }

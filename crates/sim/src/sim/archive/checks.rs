@@ -133,7 +133,30 @@ impl Checker {
             cluster: Some(self.random.pick(&[any, history.cluster_id])),
             ..RestorePoint::default()
         };
-        self.restore(point).map_or(Ok(()), |cut| self.compare(point, &cut).map(drop))
+        let Ok(cut) = self.restore(point) else { return Ok(()) };
+        self.compare(point, &cut)?;
+        if goal == RestoreGoal::End { self.no_newer_backup(point, &cut) } else { Ok(()) }
+    }
+
+    /// A restore without a target is no older than any backup in the store, whether or not that can be read.
+    fn no_newer_backup(&self, point: RestorePoint, cut: &Cut) -> CheckResult {
+        use ArchiveFault::{ArchiverClock, MemberClock, ObjectReplaced, Rollback, StorePutBack};
+        let setup = &self.world.setup;
+        // An unreadable backup is known only by the time in its name, and these faults make that meaningless.
+        let misleading = [ArchiverClock, MemberClock, ObjectReplaced, Rollback, StorePutBack];
+        if !setup.logs_times || misleading.into_iter().any(|fault| setup.has(fault)) {
+            return Ok(());
+        }
+        let store = self.world.store.borrow();
+        let newer = store.saved.iter().find(|(name, about)| {
+            store.files.contains_key(*name)
+                && Some(about.cluster_id) == point.cluster
+                && about.revision > cut.view.revision()
+        });
+        newer.map_or(Ok(()), |(name, _)| {
+            let what = format!("it has revision {}, but {name} is newer", cut.view.revision());
+            Err(Broken { rule: "a restore passes over no newer backup", what })
+        })
     }
 
     /// Any target in the window that an archiver reports can be restored, once that archiver could know of the last damage.
@@ -232,6 +255,9 @@ impl Checker {
             point.timeline = status.window.get().map(|(_, window)| window.timeline);
             point.accepts_end = true;
         }
+        // A damaged backup may have been newer. Without it, the result must still be the newest state.
+        point.accepts_end |= world.store.borrow().harms > 0
+            && matches!(self.restore(point), Err(PointError::NewerUnreadable(_)));
         let (cut, _) = self.must_restore(RULE, point)?;
         let wanted = history.committed_by(at);
         if state_in(history, &cut).is_some_and(|state| state.entry.index >= wanted) {

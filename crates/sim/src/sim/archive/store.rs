@@ -33,6 +33,8 @@ pub(super) struct StoreState {
     pub(super) files: BTreeMap<String, SimFile>,
     /// An earlier state of them.
     pub(super) copy: BTreeMap<String, SimFile>,
+    /// What each backup held when it was written.
+    pub(super) saved: BTreeMap<String, About>,
     /// The only key that is left.
     pub(super) key: u64,
     pub(super) capacity: Option<usize>,
@@ -163,6 +165,7 @@ impl ArchiveStore for SimStore {
             }
             self.world.note(|| format!("put {path}"));
             let file = SimFile { content, version: self.world.now().0, key: store.key };
+            store.saved.extend(describe(Box::new(&file.content[..])).map(|about| (path.to_owned(), about)));
             // Two backups of the same second have the same name.
             let state = |file: &SimFile| {
                 describe(Box::new(&file.content[..])).ok().map(|about| (about.position, about.time))
