@@ -247,6 +247,7 @@ impl<'a> Translation<'a> {
             self.set(Setting::TxnOpsMax, count, |s, count| s.node.rules.txn_ops_max = count);
         }
         self.builder.node.rules.hashes_compactions = true;
+        self.builder.node.rules.sends_local_snapshot = true;
         self.builder.node.rules.settle_time =
             (!self.given.is("strict-reconfig-check", "false")).then_some(SETTLE_TIME);
         if let Some(size) = self.parsed::<Size>("max-request-bytes")? {

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 
 import pytest
+from harness import Failed
 from harness.commands import UNSHARE, output, tool
 from harness.faults import ColdValues, Stage, require, throttled, wrapped
 from harness.net import call, etcd_json, metrics
@@ -204,7 +205,7 @@ def test_memory_quota(t: Trial) -> None:
 
 @pytest.mark.early
 def test_backup_without_quorum(t: Trial) -> None:
-    """`snapshot save` names the cause and a flag; that backup and etcdctl's can be restored"""
+    """`snapshot save` and etcdctl fail, and name the cause and a flag; the backup with that flag can be restored"""
     etcdctl = tool("etcdctl")
     # The first member survives, so that it can be restored under its own name.
     t.start("--request-timeout=5s")
@@ -221,17 +222,18 @@ def test_backup_without_quorum(t: Trial) -> None:
     t.eventually("the status agrees", lambda: contains(t.codes(0), "no_quorum"))
     contains(t.cli([0], "snapshot", "save", stale, "--consistency=stale"), "no quorum has confirmed this backup")
     of_etcdctl = t.cluster.folder / "etcdctl.snapshot"
-    output(etcdctl, f"--endpoints={t.cluster.clients[0]}", f"--dial-timeout={t.patience_s}s",
-           f"--command-timeout={t.patience_s}s", "snapshot", "save", of_etcdctl)
+    with pytest.raises(Failed, match="--consistency stale"):
+        output(etcdctl, f"--endpoints={t.cluster.clients[0]}", f"--dial-timeout={t.patience_s}s",
+               f"--command-timeout={t.patience_s}s", "snapshot", "save", of_etcdctl)
+    equal(of_etcdctl.exists(), False)
 
     data = t.cluster.dev.nodes[0]["data_dir"]
-    for backup in (stale, of_etcdctl):
-        t.cluster.kill_node(0)
-        shutil.rmtree(data)
-        t.cli([0], "snapshot", "restore", backup, "--name=1", "--data-dir", data)
-        t.cluster.start_node(0)
-        t.eventually(f"{backup.name} takes writes", lambda: t.put(0, "restored"))
-        equal(t.get(0, "kept"), (200, b"precious"))
+    t.cluster.kill_node(0)
+    shutil.rmtree(data)
+    t.cli([0], "snapshot", "restore", stale, "--name=1", "--data-dir", data)
+    t.cluster.start_node(0)
+    t.eventually("the restored cluster takes writes", lambda: t.put(0, "restored"))
+    equal(t.get(0, "kept"), (200, b"precious"))
 
 
 def test_memory_high(t: Trial) -> None:

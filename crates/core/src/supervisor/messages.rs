@@ -8,7 +8,7 @@ use std::time::Duration;
 use kuberaft_types::internal::Finding;
 
 use super::{DiskFault, Halt, Recovery, RepairGuard};
-use crate::bulletin::{Bulletin, ClusterFacts, Notes};
+use crate::bulletin::{ArchiveId, ArchivedEntries, Bulletin, ClusterFacts, Notes};
 use crate::health::{
     ArchiveNews, Condition, MemberNews, Remedies, RepairKind, RepairRecord, Stage, StageSample,
 };
@@ -182,7 +182,7 @@ pub struct Survey {
     pub of_state: Vec<Condition>,
     pub machine: Option<u32>,
     pub archive: Option<ArchiveNews>,
-    /// When this process last sent a whole backup.
+    /// When the latest backup was taken that a client has reported to this process as stored.
     pub backup_unix_ms: Option<u64>,
     /// What a copy of the state takes on a disk.
     pub copy_bytes: Option<u64>,
@@ -222,6 +222,12 @@ pub enum News {
     Blocked {
         member: NodeId,
         why: String,
+    },
+    /// An archiver has reported that its archive has the log up to the entry `stored`.
+    Archived {
+        archive: ArchiveId,
+        stored: LogIndex,
+        unix_ms: u64,
     },
     /// This leader moves the leadership to the preferred zone.
     ZoneTransfer,
@@ -310,6 +316,7 @@ pub enum Ending {
 pub struct Ration {
     pub gate: SnapshotGate,
     pub recovery: Option<Recovery>,
+    pub archived: ArchivedEntries,
 }
 
 /// How far a snapshot may get.

@@ -222,12 +222,13 @@ impl Supervisor {
             start_fault: earlier.fault,
             verification: Verification::default(),
             inquiry: Inquiry::new(testimony, before_log, listed),
+            // The log has begun with the same.
+            ration: Ration { archived: notes.archived_entries(), ..Ration::default() },
             records: Records::new(notes, record),
             samples: Default::default(),
             told: None,
             advice: Advice::default(),
             state: MemberState::default(),
-            ration: Ration::default(),
             is_raising_level: false,
             is_rolling_out: false,
         };
@@ -326,6 +327,7 @@ impl SupervisorParts {
             }
             News::Called(caller) => self.inquiry.take_call(step, &caller),
             News::PlaceChecked { has_problem } => self.inquiry.end_place_check(step, has_problem),
+            News::Archived { archive, stored, unix_ms } => self.board.note_archived(archive, stored, unix_ms),
             News::LatchRead => self.inquiry.end_latch_read(),
             News::LevelRaised => self.is_raising_level = false,
             News::Stored(is_stored) => self.records.end_store(step, is_stored),
@@ -366,7 +368,11 @@ impl SupervisorParts {
         self.repair.step(step, &self.peers, &mut self.records);
         let guard = state_repair::guard_of(step, &self.peers, &self.records.record);
         self.shortage.step(step, &self.peers, guard, &self.repair);
-        let ration = self.repair.ration(step, &self.peers);
+        let mut ration = self.repair.ration(step, &self.peers);
+        // A member that has had no room for a snapshot leaves the archivers to the others.
+        if step.storage.intake.refused == 0 {
+            ration.archived = self.board.archived_entries();
+        }
         if std::mem::replace(&mut self.ration, ration) != ration {
             step.actions.push(Action::Ration(ration));
         }

@@ -216,6 +216,6 @@ impl StateRepair {
         } else {
             self.holds_apply(step).then_some(Recovery::Replay)
         };
-        Ration { gate, recovery }
+        Ration { gate, recovery, ..Ration::default() }
     }
 }

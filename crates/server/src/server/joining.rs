@@ -31,7 +31,7 @@ use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
 use crate::service::internal::{oversight, parts, serve_from};
 use crate::service::{Administration, JoinRules, Service};
-use crate::storage::data_dir::internal::{recorded_contacts, recorded_repairs};
+use crate::storage::data_dir::internal::{recorded_contacts, recorded_notes, recorded_repairs};
 use crate::storage::files::OsFiles;
 use crate::storage::state::internal::SledStore;
 use crate::supervision::Spawned;
@@ -359,6 +359,7 @@ impl Joining {
         recovered.apply.set_two_quotas(quotas);
         let (apply, log) = (&mut recovered.apply, &mut recovered.log);
         log.retain(config.log_retention_bytes);
+        log.hold().archived = recorded_notes(&config.data_dir).archived_entries();
         set_trailing_bytes(log, config.trailing_bytes);
         apply.retain(RetentionSettings { quota_bytes: Some(quota_bytes), ..config.retention });
         let limits = driver::DriverSettings {

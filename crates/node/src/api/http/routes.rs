@@ -109,6 +109,7 @@ pub(super) const FOR_CLIENTS: &[Route] = &[
     route(GET, "/v1/follow", Root, later!(follow::status)),
     route("POST", "/v1/follow", Change, later!(follow::command)),
     route(GET, "/v1/snapshot", Administrator, later!(snapshot::snapshot)).lasting(Snapshot),
+    route("PUT", "/v1/snapshot/stored", Report, later!(snapshot::stored)),
     route(GET, "/v1/archive", Administrator, later!(snapshot::archive)).lasting(Stream),
     route("PUT", "/v1/archive/progress", Report, later!(snapshot::progress)),
     route(GET, AUTH, Optional, later!(auth::whoami)),
