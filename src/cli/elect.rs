@@ -60,14 +60,14 @@ pub(super) fn elect(args: ElectFlags) -> Result<(), CliError> {
         return Err(CliError::Usage("expected NAME VALUE [-- COMMAND], or NAME --listen".into()));
     };
     let ended = match value {
-        Some(value) => args.hold.hold(&name, &value.into_vec(), async |runner, own| {
+        Some(value) => args.hold.hold(&name, &value.into_vec(), async |runner, own, session| {
             show(Some(&own.clone().into()), format)?;
             // The output may have been blocked for longer than the lock has lasted.
             tokio::task::yield_now().await;
             if command.is_empty() {
                 runner.wait_for(pending()).await
             } else {
-                run_holding(runner, &command, own).await
+                run_holding(runner, &command, own, session).await
             }
         }),
         None => listen(&name, &args.hold, format),

@@ -60,8 +60,9 @@ pub(super) struct HoldFlags {
 /// Runs a command while a lock is held. Ends with the command's exit code.
 pub(super) fn lock(args: &LockFlags) -> Result<(), CliError> {
     let host = format!("process {}", std::process::id());
-    args.hold
-        .hold(&args.name, host.as_bytes(), async |runner, own| run_holding(runner, &args.command, own).await)
+    args.hold.hold(&args.name, host.as_bytes(), async |runner, own, session| {
+        run_holding(runner, &args.command, own, session).await
+    })
 }
 
 impl HoldFlags {
@@ -71,7 +72,7 @@ impl HoldFlags {
         &self,
         name: &str,
         value: &[u8],
-        work: impl AsyncFnOnce(&mut Runner, &Entry) -> Result<T, CliError>,
+        work: impl AsyncFnOnce(&mut Runner, &Entry, &Session) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
         let store = self.client.store()?;
         block_on(async {
@@ -85,7 +86,11 @@ impl HoldFlags {
                     let ended = tokio::select! {
                         biased;
                         error = guard.lost() => Err(waiter.lost(&error)),
-                        done = work(&mut runner, guard.entry()) => done,
+                        done = work(&mut runner, guard.entry(), &waiter.session) => match done {
+                            // The watchdog has the same deadline, and may have been first.
+                            Err(_) if !guard.is_held() => Err(waiter.lost(&guard.lost().await)),
+                            done => done,
+                        },
                     };
                     (ended, Some(guard))
                 }
@@ -233,9 +238,10 @@ pub(super) async fn run_holding(
     runner: &mut Runner,
     words: &[OsString],
     own: &Entry,
+    session: &Session,
 ) -> Result<(), CliError> {
     let mut command = Command::new(&words[0]);
     command.env("ETCD_LOCK_KEY", OsStr::from_bytes(&own.key));
     command.env("ETCD_LOCK_REV", own.create_revision.to_string());
-    runner.run(command.args(&words[1..])).await
+    runner.run_within(command.args(&words[1..]), session).await
 }

@@ -74,6 +74,7 @@ mod txn;
 mod ui;
 mod variables;
 mod watch;
+mod watchdog;
 
 use std::io;
 use std::process::ExitCode;
@@ -326,13 +327,16 @@ impl CliError {
 pub mod internal {
     use std::process::ExitCode;
 
-    use super::{CliError, arguments, dispatch, report_usage};
+    use super::{CliError, arguments, dispatch, report_usage, watchdog};
 
     /// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
     ///
     /// A node calls `own_arena` to move a thread to another arena of the allocator, which only the binary links.
     #[must_use]
     pub fn main(own_arena: Option<fn()>) -> ExitCode {
+        if watchdog::is_this_process() {
+            return watchdog::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+        }
         kuberaft_server::internal::hold_early_signals();
         let cli = arguments::parse();
         let is_detailed = cli.as_ref().is_ok_and(|cli| cli.detailed_exit_codes);

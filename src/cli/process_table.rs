@@ -3,8 +3,10 @@
 use std::fs;
 use std::process::Command;
 
+use serde::{Deserialize, Serialize};
+
 /// The start time tells a process from a later one with the same number.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct ProcessId {
     pub(super) pid: i32,
     started: String,
@@ -16,7 +18,7 @@ pub(super) struct ProcessStat {
     pub(super) is_in_foreground: bool,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) enum ProcessTable {
     Proc,
     Ps,
@@ -44,6 +46,17 @@ impl ProcessTable {
             }
             Self::Ps => run_ps(&["-A"]),
         }
+    }
+
+    /// Whether a process was started with the variable `name`, and not before `ancestor`. Only `/proc` shows that.
+    pub(super) fn has_inherited(self, process: &ProcessId, name: &str, ancestor: &ProcessId) -> bool {
+        let ticks = |id: &ProcessId| id.started.parse::<u64>().ok();
+        // The read blocks while a process hangs in the kernel, so those that cannot be descendants are left alone.
+        if matches!(self, Self::Ps) || ticks(process) < ticks(ancestor) {
+            return false;
+        }
+        let environment = fs::read(format!("/proc/{}/environ", process.pid)).unwrap_or_default();
+        environment.split(|byte| *byte == 0).any(|variable| variable.starts_with(name.as_bytes()))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs the user's command for `lock`, `elect` and `watch`, and makes sure that it ends before they do.
 
+use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
@@ -10,7 +11,9 @@ use tokio::time::{Instant, sleep};
 
 use super::CliError;
 use super::process_table::ProcessTable;
-use super::process_tree::ProcessTree;
+use super::process_tree::{Members, ProcessTree};
+use super::watchdog::Watchdog;
+use crate::store::Session;
 
 /// How long a command may clean up after a signal. `docker stop` kills after twice as long.
 const GRACE: Duration = Duration::from_secs(5);
@@ -60,9 +63,35 @@ impl Runner {
     /// Runs a command to its end, and fails with its exit code; as shells have it, 128 and its number for a signal.
     /// Dropping the future kills the command and its descendants.
     pub(super) async fn run(&mut self, command: &mut Command) -> Result<(), CliError> {
-        let program = command.as_std().get_program().display().to_string();
-        let failed = |error| CliError::Failed(format!("cannot run {program}: {error}"));
-        let mut tree = ProcessTree::spawn(command, ProcessTable::find()).map_err(failed)?;
+        let tree =
+            Members::new(ProcessTable::find()).and_then(|members| ProcessTree::spawn(command, members));
+        self.wait_for_end(tree.map_err(|error| cannot_run(command, &error))?, command).await
+    }
+
+    /// As [`Runner::run`], but the command does not outlive `session`, even if this process is killed or stopped.
+    pub(super) async fn run_within(
+        &mut self,
+        command: &mut Command,
+        session: &Session,
+    ) -> Result<(), CliError> {
+        let members = Members::new(ProcessTable::find()).map_err(|error| cannot_run(command, &error))?;
+        // It comes first, so that the command never runs without it.
+        let mut watchdog = Watchdog::start(&members, session).await?;
+        let ended = async {
+            let tree = ProcessTree::spawn(command, members).map_err(|error| cannot_run(command, &error))?;
+            let members = tree.members.clone();
+            tokio::select! {
+                biased;
+                error = watchdog.feed(&members, session) => Err(error),
+                ended = self.wait_for_end(tree, command) => ended,
+            }
+        };
+        let ended = ended.await;
+        watchdog.dismiss().await;
+        ended
+    }
+
+    async fn wait_for_end(&mut self, mut tree: ProcessTree, command: &Command) -> Result<(), CliError> {
         let status = tokio::select! {
             biased;
             (signal, error) = self.next_signal() => {
@@ -70,19 +99,33 @@ impl Runner {
                 if signal != Signal::INT || !tree.is_in_foreground() {
                     tree.signal(signal);
                 }
-                let deadline = Instant::now() + GRACE;
-                while tree.refresh() && Instant::now() < deadline {
-                    sleep(POLL_INTERVAL).await;
-                }
+                kill_after_grace(tree).await;
                 return Err(error);
             }
-            status = tree.child.wait() => status.map_err(failed)?,
+            status = tree.child.wait() => status.map_err(|error| cannot_run(command, &error))?,
         };
-        // A command may start a daemon on purpose.
-        tree.release();
+        if status.signal().is_some() {
+            // A shell that is killed leaves its pipeline at work.
+            tree.signal(Signal::TERM);
+            kill_after_grace(tree).await;
+        } else {
+            // A command may start a daemon on purpose.
+            tree.release();
+        }
         let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(1);
         if code == 0 { Ok(()) } else { Err(CliError::Reported(u8::try_from(code).unwrap_or(1))) }
     }
+}
+
+async fn kill_after_grace(mut tree: ProcessTree) {
+    let deadline = Instant::now() + GRACE;
+    while tree.refresh() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn cannot_run(command: &Command, error: &io::Error) -> CliError {
+    CliError::Failed(format!("cannot run {}: {error}", command.as_std().get_program().display()))
 }
 
 /// It is not under `nohup`, whose effect a handler would undo.

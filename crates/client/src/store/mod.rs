@@ -64,7 +64,7 @@ pub mod internal {
     pub use super::builder::with_bug;
     pub use super::builder::{dialing, store_of};
     pub use super::lock::{QueuePlace, first_in_queue};
-    pub use super::session::has_lapsed;
+    pub use super::session::{has_lapsed, valid_beyond};
     #[cfg(feature = "fuzzing")]
     pub use crate::link::planted::ClientBug;
     pub use crate::link::{Dial, Dialing, Transport};

@@ -265,6 +265,11 @@ pub fn has_lapsed(session: &Session) -> bool {
     Instant::now() >= session.standing().0.borrow().valid_until
 }
 
+/// Waits until the lease can be counted on for longer than `known`, and returns until when.
+pub async fn valid_beyond(session: &Session, known: Instant) -> Instant {
+    session.standing().until(|state| (state.valid_until > known).then_some(state.valid_until)).await
+}
+
 fn closed() -> Error {
     Error::new(ErrorKind::LeaseLost, "the session was closed")
 }
