@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use super::client::{ReadMode, block_on, warn_of_silence};
 use super::endpoints::Endpoints;
 use super::output::Format;
-use super::{CliError, print};
+use super::{CliError, print, terminal};
 use crate::bench::{
     self, BenchOperation, BenchProgress, BenchSettings, Protocol, WatchSettings, WatchedKeys,
 };
@@ -41,6 +41,10 @@ pub(super) struct Args {
     /// API.
     #[arg(long, conflicts_with_all = ["protocol", "op", "read_percent", "consistency", "value_bytes", "watch_streams", "stalled_streams", "watchers", "watch"])]
     kubernetes: bool,
+
+    /// Confirm that --kubernetes discards the history of a store that is not new
+    #[arg(short, long)]
+    yes: bool,
 
     /// Percentage of reads in a mixed workload
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(0..=100))]
@@ -219,6 +223,24 @@ fn read_values(directory: &Path, clients: u16) -> Result<Vec<Bytes>, CliError> {
     paths.iter().take(clients.into()).map(read).collect()
 }
 
+/// Stops unless the store has never been written to. That it has no keys is not enough: their deletion can still be undone.
+fn confirm_compaction(settings: &BenchSettings, authorization: Option<&str>) -> Result<(), CliError> {
+    /// The revision of a new store, in etcd too.
+    const FIRST_REVISION: i64 = 1;
+    let revision = block_on(async {
+        let revision = bench::internal::store_revision(settings, authorization).await;
+        revision.map_err(|error| CliError::Failed(error.to_string()))
+    })?;
+    if revision <= FIRST_REVISION {
+        return Ok(());
+    }
+    let hazard = format!(
+        "--kubernetes compacts the whole store, and this one has been written to (revision {revision}). \
+         All keys lose their history, and watchers that are behind fail"
+    );
+    terminal::require_consent(false, &hazard)
+}
+
 /// Runs the load and prints the results.
 pub(super) fn run(args: &Args) -> Result<(), CliError> {
     if args.duration.0.is_zero() && args.requests.is_none() {
@@ -245,6 +267,9 @@ pub(super) fn run(args: &Args) -> Result<(), CliError> {
     let authorization = authorization.as_ref().and_then(|header| header.to_str().ok());
     let values = args.values.as_ref().map(|directory| read_values(directory, args.clients)).transpose()?;
     let settings = args.settings()?;
+    if args.kubernetes && !args.yes {
+        confirm_compaction(&settings, authorization)?;
+    }
     let report = if args.kubernetes {
         bench::run_kubernetes(&settings, authorization, show)
     } else {

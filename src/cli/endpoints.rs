@@ -176,7 +176,17 @@ impl Endpoints {
 
     /// In the order given, or of the pods' names.
     pub(super) fn all(&self) -> Result<Vec<Endpoint>, CliError> {
-        let Some(name) = self.kube() else { return Ok(self.given()) };
+        let Some(name) = self.kube() else {
+            let given = self.given();
+            if self.tls.are_given() && !given.iter().any(|endpoint| endpoint.is_tls) {
+                return Err(CliError::Usage(
+                    "TLS settings are given, but every endpoint has http://, so nothing would be encrypted. Write https://, or \
+                     remove --tls-ca, --tls-cert and --tls-server-name, also from the variables and the context"
+                        .to_owned(),
+                ));
+            }
+            return Ok(given);
+        };
         if self.forwarded.get().is_none() {
             // Fails only if it is set already.
             let _ = self.forwarded.set(forward(name, Ports::ForEachPod)?);

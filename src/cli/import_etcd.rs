@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use kuberaft_backup::internal::{EtcdSnapshot, EtcdTrust, Restoration};
 
-use super::CliError;
 use super::snapshot::{RestoreTarget, restore_backup};
+use super::{CliError, terminal};
 use crate::config::Size;
 use crate::service::ServiceSettings;
 
@@ -34,6 +34,10 @@ pub(super) struct ImportEtcdFlags {
     #[arg(long)]
     stopped_cleanly: bool,
 
+    /// Confirm an import that leaves something out, such as old history or keys of the v2 API
+    #[arg(short, long)]
+    yes: bool,
+
     /// The --key-bytes-max that the nodes will run with
     ///
     /// A longer key fails the import, because no request could access it.
@@ -58,8 +62,13 @@ fn convert(args: &ImportEtcdFlags, restoration: &Restoration) -> Result<(), CliE
     let trust = EtcdTrust { skips_checksum: args.skip_hash_check, was_stopped_cleanly: args.stopped_cleanly };
     let snapshot = EtcdSnapshot::open_with(file, trust, Some(&args.target.data_dir))?;
     check_keys(&snapshot, args)?;
-    for warning in snapshot.history_warning.iter().chain(&snapshot.log_warnings) {
-        note!("warning: {warning}");
+    let omissions: Vec<_> = snapshot.history_warning.iter().chain(&snapshot.log_warnings).cloned().collect();
+    if args.yes {
+        for omission in omissions {
+            note!("warning: {omission}");
+        }
+    } else if !omissions.is_empty() {
+        terminal::require_consent(args.yes, &omissions.join("\n"))?;
     }
     if snapshot.has_users {
         note!("authentication is enabled: the new cluster has etcd's users, passwords and roles");

@@ -63,6 +63,10 @@ pub(super) struct Put {
     #[arg(long, conflicts_with = "if_revision")]
     if_absent: bool,
 
+    /// Confirm that empty standard input is stored as an empty value
+    #[arg(short, long)]
+    yes: bool,
+
     #[command(flatten)]
     once: Once,
 
@@ -117,7 +121,7 @@ pub(super) struct Del {
     #[arg(long, conflicts_with = "if_revision")]
     prefix: bool,
 
-    /// Do not ask before an empty prefix deletes all keys
+    /// Confirm that an empty prefix deletes all keys
     #[arg(short, long, requires = "prefix")]
     yes: bool,
 
@@ -179,7 +183,7 @@ fn parse_idempotency_key(text: &str) -> Result<IdempotencyKey, String> {
 /// Sets a key.
 pub(super) fn put(args: Put) -> Result<(), CliError> {
     let key = key(args.key)?;
-    let value = value(args.value)?;
+    let value = value(args.value, args.yes)?;
     let condition = if args.if_absent { Condition::Absent } else { args.condition.condition() };
     let name = args.once.key()?;
     let written = block_on(async {
@@ -290,15 +294,9 @@ pub(super) fn del(args: Del) -> Result<(), CliError> {
 
 fn del_prefix(args: Del) -> Result<(), CliError> {
     // An empty prefix is usually a variable that is not set.
-    if args.key.is_empty() && !args.yes {
-        let cluster = args.client.endpoints.names();
-        if !terminal::is_interactive() {
-            note!("warning: an empty prefix deletes all keys; pass --yes if that is intended");
-        } else if !terminal::confirm(&format!(
-            "An empty prefix matches every key. Delete ALL keys at {cluster}?"
-        )) {
-            return Err(CliError::Failed("cancelled; nothing was deleted".to_owned()));
-        }
+    if args.key.is_empty() {
+        let hazard = format!("an empty prefix deletes ALL keys at {}", args.client.endpoints.names());
+        terminal::require_consent(args.yes, &hazard)?;
     }
     let name = args.once.key()?;
     let report = block_on(async {
@@ -333,14 +331,15 @@ pub(super) fn key(key: OsString) -> Result<Vec<u8>, CliError> {
     Ok(key.into_vec())
 }
 
-fn value(given: Option<OsString>) -> Result<Bytes, CliError> {
-    if let Some(given) = given {
-        return if given == "-" { stdin() } else { Ok(given.into_vec().into()) };
-    }
-    let value = if std::io::stdin().is_terminal() { Bytes::new() } else { stdin()? };
-    // `put key $UNSET` in a script must not erase the value.
-    if value.is_empty() {
-        let advice = "pass it after the key or on standard input, or pass '' for an empty one";
+fn value(given: Option<OsString>, has_yes: bool) -> Result<Bytes, CliError> {
+    let value = match given {
+        Some(given) if given != "-" => return Ok(given.into_vec().into()),
+        None if std::io::stdin().is_terminal() => Bytes::new(),
+        _ => stdin()?,
+    };
+    // Neither `put key $UNSET` nor `failing-program | put key -` may erase the value.
+    if value.is_empty() && !has_yes {
+        let advice = "pass it after the key or on standard input. For an empty one, pass '' or --yes";
         return Err(CliError::Usage(format!("<VALUE> is missing: {advice}")));
     }
     Ok(value)

@@ -12,8 +12,26 @@ pub(super) fn print_stored(bytes: &[u8]) -> Result<(), CliError> {
 }
 
 /// Whether a person sees a question and can answer it.
-pub(super) fn is_interactive() -> bool {
+fn is_interactive() -> bool {
     stdin().is_terminal() && stderr().is_terminal()
+}
+
+/// Stops a command that is about to do what `hazard` describes, unless `--yes` was given or a person agrees.
+pub(super) fn require_consent(has_yes: bool, hazard: &str) -> Result<(), CliError> {
+    if has_yes {
+        return Ok(());
+    }
+    if !is_interactive() {
+        return Err(CliError::Usage(format!(
+            "{hazard}\nnothing was changed; pass --yes if that is intended"
+        )));
+    }
+    note!("warning: {hazard}");
+    if confirm("Continue?") {
+        Ok(())
+    } else {
+        Err(CliError::Failed("cancelled; nothing was changed".to_owned()))
+    }
 }
 
 /// Asks a question that defaults to no.

@@ -11,8 +11,8 @@ use super::file::input_name;
 use super::keys::Once;
 use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
-use super::{CliError, print};
-use crate::client::wire::TxnRequest;
+use super::{CliError, print, terminal};
+use crate::client::wire::{OpRequest, TxnRequest};
 use crate::input;
 use crate::types::Revision;
 
@@ -34,6 +34,10 @@ pub(super) struct Txn {
     /// File with the transaction in JSON, or - for standard input
     #[arg(default_value = "-")]
     file: PathBuf,
+
+    /// Confirm that a delete with an empty prefix deletes all keys
+    #[arg(short, long)]
+    yes: bool,
 
     #[command(flatten)]
     once: Once,
@@ -61,6 +65,12 @@ pub(super) fn txn(args: Txn) -> Result<(), CliError> {
     let shown = input_name(&args.file);
     let text = read(&args.file).map_err(|error| CliError::Failed(format!("cannot read {shown}: {error}")))?;
     let txn: TxnRequest = input::json(&text).map_err(|error| CliError::Usage(format!("{shown} {error}")))?;
+    if may_delete_all_keys(&txn) {
+        terminal::require_consent(
+            args.yes,
+            &format!("{shown} has a delete with an empty prefix, which deletes ALL keys"),
+        )?;
+    }
     let name = args.once.key()?;
     let report = block_on(async {
         let done = args.client.cluster()?.txn_once(&txn, &name).await;
@@ -68,6 +78,14 @@ pub(super) fn txn(args: Txn) -> Result<(), CliError> {
     })?;
     print::json(&report)?;
     if report.succeeded { Ok(()) } else { Err(CliError::Negative(Outcome::ConditionFailed)) }
+}
+
+fn may_delete_all_keys(txn: &TxnRequest) -> bool {
+    txn.then.iter().chain(&txn.otherwise).any(|operation| match operation {
+        OpRequest::Delete(delete) => delete.prefix.as_ref().is_some_and(|prefix| prefix.0.is_empty()),
+        OpRequest::Txn(inner) => may_delete_all_keys(inner),
+        OpRequest::Put(_) | OpRequest::Get(_) => false,
+    })
 }
 
 fn read(file: &PathBuf) -> io::Result<Vec<u8>> {

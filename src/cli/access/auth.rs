@@ -8,8 +8,8 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::{
-    AccessArgument, AccessFlags, RangeFlags, access_name, archiver, keys_name, on_one_line, shown_name,
-    shown_names, warn_of_wildcard,
+    AccessArgument, AccessFlags, RangeFlags, access_name, archiver, check_quota_prefix, keys_name,
+    on_one_line, shown_name, shown_names, warn_of_wildcard,
 };
 use crate::cli::CliError;
 use crate::cli::credentials::warn_of_blanks;
@@ -60,6 +60,9 @@ pub(in crate::cli) struct ApplyFlags {
     /// Print the changes without applying them
     #[arg(long)]
     dry_run: bool,
+    /// Confirm a quota whose prefix contains a `*`
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     common: AccessFlags,
 }
@@ -113,7 +116,7 @@ pub(in crate::cli) fn run(command: AuthCommand) -> Result<(), CliError> {
     }
 }
 
-fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), CliError> {
+fn apply(ApplyFlags { file, dry_run, yes, mut common }: ApplyFlags) -> Result<(), CliError> {
     let wrong =
         |error: &dyn Error| CliError::Failed(format!("{}: {error}; nothing was changed", input_name(&file)));
     let bytes = open(&file).and_then(input::small_input).map_err(|error| wrong(&error))?;
@@ -127,7 +130,8 @@ fn apply(ApplyFlags { file, dry_run, mut common }: ApplyFlags) -> Result<(), Cli
     }
     let permissions = declaration.roles.iter().flat_map(|role| &role.permissions);
     let keys = permissions.flat_map(|permission| permission.key.iter().chain(&permission.prefix));
-    keys.chain(declaration.quotas.iter().map(|quota| &quota.prefix)).for_each(warn_of_wildcard);
+    keys.for_each(warn_of_wildcard);
+    declaration.quotas.iter().try_for_each(|quota| check_quota_prefix(&quota.prefix, yes))?;
     let locks_out_archiver = declaration.enabled == Some(true)
         && archiver::is_running(&common.client)
         && common.ask(async |cluster| cluster.whoami().await).is_ok_and(|report| !report.enabled);

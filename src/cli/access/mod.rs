@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::client::{ClientFlags, block_on};
 use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
-use super::{CliError, print};
+use super::{CliError, print, terminal};
 use crate::client::wire::{AccessKind, AccessRequest, PermissionEntry, Text};
 use crate::client::{ClientError, ClusterClient};
 
@@ -104,13 +104,6 @@ impl AccessFlags {
 
     /// Makes a change, and says that it is `done`.
     fn change(&self, change: &AccessRequest, done: &str) -> Result<(), CliError> {
-        match change {
-            AccessRequest::GrantPermission { permission, .. } => {
-                permission.key.iter().chain(&permission.prefix).for_each(warn_of_wildcard);
-            }
-            AccessRequest::SetQuota(quota) => warn_of_wildcard(&quota.prefix),
-            _ => {}
-        }
         self.ask(async |cluster| cluster.change_access(change).await)?;
         self.show(&serde_json::json!({ "changes": [done] }), &(on_one_line(done) + "\n"))
     }
@@ -123,6 +116,19 @@ impl AccessFlags {
     }
 }
 
+/// Stops at a quota that was probably meant for a pattern, and would limit nothing.
+fn check_quota_prefix(prefix: &Text, has_yes: bool) -> Result<(), CliError> {
+    if !prefix.0.contains(&b'*') {
+        return Ok(());
+    }
+    let hazard = format!(
+        "the * in `{}` is not a wildcard, so the quota limits only keys with a * there; use a prefix that ends before it",
+        shown(prefix)
+    );
+    terminal::require_consent(has_yes, &hazard)
+}
+
+/// A permission for a pattern allows less than was meant, so a warning is enough.
 fn warn_of_wildcard(keys: &Text) {
     if keys.0.contains(&b'*') {
         note!("warning: the * in `{}` is not a wildcard; use a prefix that ends before it", shown(keys));

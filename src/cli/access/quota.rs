@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStrExt;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::{AccessFlags, NamedFlags, shown, shown_name, source, table};
-use crate::cli::CliError;
+use super::{AccessFlags, NamedFlags, check_quota_prefix, shown, shown_name, source, table};
+use crate::cli::{CliError, terminal};
 use crate::client::wire::{AccessRequest, QuotaEntry, QuotaLimits};
 use crate::config::Size;
 
@@ -35,6 +35,9 @@ pub(in crate::cli) struct SetQuotaFlags {
     /// Maximum number of keys
     #[arg(long, value_name = "COUNT", group = "limits")]
     max_keys: Option<u64>,
+    /// Confirm a prefix that is empty or contains a `*`
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     named: NamedFlags,
 }
@@ -45,10 +48,15 @@ pub(in crate::cli) fn run(command: QuotaCommand) -> Result<(), CliError> {
             prefix,
             max_bytes,
             max_keys,
+            yes,
             named: NamedFlags { name, common },
         }) => {
             let limits =
                 QuotaLimits::new(&name, prefix.as_bytes(), max_bytes.map(|size| size.0 as u64), max_keys);
+            if prefix.is_empty() {
+                terminal::require_consent(yes, "an empty prefix puts ALL keys under this quota")?;
+            }
+            check_quota_prefix(&limits.prefix, yes)?;
             common.change(&AccessRequest::SetQuota(limits), &format!("quota {name} set"))
         }
         QuotaCommand::Delete(NamedFlags { name, common }) => common

@@ -4,8 +4,9 @@ use clap::{Args, Subcommand};
 
 use super::{
     AccessArgument, AccessFlags, NamedFlags, RangeFlags, access_name, keys_name, shown_name, source, table,
+    warn_of_wildcard,
 };
-use crate::cli::CliError;
+use crate::cli::{CliError, terminal};
 use crate::client::wire::{AccessRequest, RoleEntry};
 use crate::kv::access::ROOT;
 
@@ -35,6 +36,9 @@ pub(in crate::cli) struct GrantPermissionFlags {
     access: AccessArgument,
     #[command(flatten)]
     keys: RangeFlags,
+    /// Confirm that an empty prefix gives access to all keys
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     common: AccessFlags,
 }
@@ -57,8 +61,15 @@ pub(in crate::cli) fn run(command: RoleCommand) -> Result<(), CliError> {
         RoleCommand::Delete(NamedFlags { name, common }) => {
             common.change(&AccessRequest::DeleteRole { name: name.clone() }, &format!("role {name} deleted"))
         }
-        RoleCommand::Grant(GrantPermissionFlags { role, access, keys, common }) => {
+        RoleCommand::Grant(GrantPermissionFlags { role, access, keys, yes, common }) => {
             let permission = keys.with(access);
+            // An empty prefix is usually a variable that is not set. The server refuses an empty key or end of a range.
+            if keys.prefix && keys.key.is_empty() {
+                let hazard =
+                    format!("an empty prefix gives the role {} access to ALL keys", shown_name(&role));
+                terminal::require_consent(yes, &hazard)?;
+            }
+            permission.key.iter().chain(&permission.prefix).for_each(warn_of_wildcard);
             let done =
                 format!("{} on {} granted to role {role}", access_name(&permission), keys_name(&permission));
             common.change(&AccessRequest::GrantPermission { role, permission }, &done)

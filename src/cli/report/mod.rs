@@ -13,6 +13,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use flate2::read::MultiGzDecoder;
+use kuberaft_archiver::internal::is_standard_output;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::file::{Destination, FileWriter, failed};
@@ -58,10 +59,10 @@ pub(super) fn run(args: &ReportFlags) -> Result<(), CliError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let name = format!("{NAME_PREFIX}{}", stamp(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
     let path = args.file.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
-    if !args.logs.is_empty() && is_other_file(&path) {
-        // The shell makes `--log a.log b.log` of `--log *.log`.
+    if is_other_file(&path) {
+        // It is probably a log: the shell makes `--log a.log b.log` of `--log *.log`.
         return Err(CliError::Usage(format!(
-            "{} exists and is not a report; to include it, give it a --log of its own",
+            "{} exists and is not a report; to include it, give it a --log of its own. To replace it, delete it first",
             path.display()
         )));
     }
@@ -130,7 +131,9 @@ fn is_other_file(path: &Path) -> bool {
             && start == NAME_PREFIX.as_bytes()
     };
     let has_archive_name = [".tar.gz", ".tgz"].iter().any(|end| path.to_string_lossy().ends_with(end));
-    !has_archive_name && path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && !is_report()
+    let is_file =
+        !is_standard_output(path) && path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
+    is_file && !has_archive_name && !is_report()
 }
 
 fn newest_bytes(path: &Path) -> Result<Vec<u8>, CliError> {

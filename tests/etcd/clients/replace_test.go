@@ -26,7 +26,7 @@ func startAlone(t *testing.T, certificates string, program ...string) *node {
 // moveToKuberaft follows docs/move-from-etcd/migration.md, "In place".
 func (n *node) moveToKuberaft(t *testing.T, flags ...string) {
 	n.end(syscall.SIGTERM)
-	succeed(t, kuberaft, "import-etcd", n.data, "--name", n.name, "--data-dir", n.data+"-kuberaft")
+	succeed(t, kuberaft, "import-etcd", n.data, "--name", n.name, "--data-dir", n.data+"-kuberaft", "--yes")
 	n.data, n.program = n.data+"-kuberaft", append([]string{kuberaft, "etcd"}, flags...)
 	n.launch(t, cluster{n}, "new")
 }

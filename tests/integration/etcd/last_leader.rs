@@ -46,8 +46,15 @@ fn the_last_leader_is_imported_without_its_uncommitted_entries_and_its_revision_
 
     let mut cluster = Cluster::prepare(1, &[]);
     let data = cluster.nodes[0].data();
-    let import =
-        ["import-etcd", "etcd", "--name=1", "--data-dir", data.to_str().unwrap(), "--stopped-cleanly"];
+    let import = [
+        "import-etcd",
+        "etcd",
+        "--name=1",
+        "--data-dir",
+        data.to_str().unwrap(),
+        "--stopped-cleanly",
+        "--yes",
+    ];
     // The copy of a crashed member looks the same, if it lacks the temporary file.
     let refused = run(leader.folder.path(), &import[..5]);
     assert!(!refused.status.success() && String::from_utf8(refused.stderr).unwrap().contains("partial copy"));

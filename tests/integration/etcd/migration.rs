@@ -284,6 +284,8 @@ fn an_import_takes_what_a_sound_etcd_holds_or_names_the_key_and_the_limit() {
     let (is_imported, said) = import(&[]);
     assert!(!is_imported && said.contains("long/kkk") && said.contains("--key-bytes-max"), "{said}");
     let (is_imported, said) = import(&["--key-bytes-max", "8KiB"]);
+    assert!(!is_imported && said.contains("history") && said.contains("--yes"), "{said}");
+    let (is_imported, said) = import(&["--key-bytes-max", "8KiB", "--yes"]);
     assert!(is_imported && said.contains("history") && said.contains("the-large-one"), "{said}");
 
     cluster.start_all();

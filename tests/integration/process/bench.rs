@@ -23,7 +23,9 @@ fn the_kubernetes_load_swaps_objects_that_exist_already_and_watches_them() {
         ["bench", "--kubernetes", "--duration=0s", "--requests=300", "--clients=8", "--keys=40", "-o=json"];
     // The second run knows no revision, so each of its first writes meets a conflict.
     for run in 1..=2 {
-        let done = cluster.command(&load);
+        // Only a new store may be compacted without confirmation.
+        let confirmation: &[&str] = if run == 1 { &[] } else { &["--yes"] };
+        let done = cluster.command(&[&load, confirmation].concat());
         assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
         let report: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap();
         assert_eq!((&report["op"], &report["writes"]["count"]), (&"kubernetes".into(), &300.into()));

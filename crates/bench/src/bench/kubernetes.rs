@@ -51,6 +51,25 @@ fn range_of(resource: &str) -> (Bytes, Bytes) {
     (key, end)
 }
 
+/// Reads the store's revision, with a key for which the load needs a permission anyway.
+pub(super) async fn store_revision(
+    settings: &BenchSettings,
+    authorization: Option<&str>,
+) -> Result<i64, String> {
+    let identity = (settings.tls.as_ref(), authorization);
+    let links = Http2Link::connect(&settings.endpoints, identity, Dialect::Grpc, 1, settings.timeout).await?;
+    let head = links[0].head("POST", "/etcdserverpb.KV/Range");
+    let request = RangeRequest { key: range_of("pods").0, ..RangeRequest::default() };
+    let read =
+        timeout(settings.timeout, GrpcStream::unary::<RangeResponse>(&links[0], &head, &request)).await;
+    let response = read.unwrap_or_else(|_| Err(CallError::new("client_timeout")));
+    let response = response.map_err(|error| format!("cannot read the store's revision: {error}"))?;
+    response
+        .header
+        .map(|header| header.revision)
+        .ok_or_else(|| "the store's response has no revision".to_owned())
+}
+
 /// The revision at which this thread's clients saw each object last.
 pub(super) type KnownRevisions = Rc<RefCell<HashMap<u64, i64>>>;
 

@@ -267,8 +267,25 @@ pub fn run_as(
 #[doc(hidden)]
 pub mod internal {
     use bytes::Bytes;
+    use tokio::task::LocalSet;
 
-    use super::{BenchError, BenchProgress, BenchReport, BenchSettings, Protocol, random_value, run_threads};
+    use super::{
+        BenchError, BenchProgress, BenchReport, BenchSettings, Protocol, kubernetes, random_value,
+        run_threads,
+    };
+
+    /// Returns the store's current revision, over etcd's API.
+    ///
+    /// # Errors
+    /// The first endpoint does not tell it in time.
+    pub async fn store_revision(
+        settings: &BenchSettings,
+        authorization: Option<&str>,
+    ) -> Result<i64, BenchError> {
+        // A connection has a task that is not `Send`.
+        let read = LocalSet::new().run_until(kubernetes::store_revision(settings, authorization)).await;
+        read.map_err(BenchError)
+    }
 
     /// As [`run_as`](super::run_as). The clients write `values`, or random bytes if there are none.
     ///
