@@ -1,8 +1,11 @@
 //! `kuberaft import`.
 
+mod input;
+mod losses;
 mod preview;
 mod source;
 
+use std::io::Read;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -13,11 +16,12 @@ use super::client::{ClientFlags, block_on};
 use super::keys::random_idempotency_key;
 use super::output::{AnswerFormat, Format};
 use super::snapshot::KeyFlags;
-use super::{CliError, print, progress};
+use super::{CliError, file, print, progress, terminal};
 use crate::client::wire::{OpRequest, PutRequest, TxnRequest};
 use crate::client::{ClientError, ClusterClient};
 use crate::service::TXN_OPS_MAX;
 use crate::types::{Condition, Revision};
+use input::RereadableInput;
 use preview::{ImportPreview, current_entries};
 use source::{Exporter, KeySource, SourceKey};
 
@@ -26,9 +30,10 @@ const TXN_BYTES: usize = 512 << 10;
 
 const DETAILS: &str = "\
 The input is a sequence or an array of JSON objects. Each has a `key` and a `value`: a string, or \
-{\"base64\": \"…\"} for binary data. The output of `list -o json` works too. Unknown fields are ignored, with a warning.
+{\"base64\": \"…\"} for binary data. The output of `list -o json` works too.
 
-Keys with a lease are skipped, because the lease's owner recreates them.
+The whole input is checked first. Nothing is written if it is malformed, or if something would be lost: keys with a \
+TTL or a lease, which are skipped, or unknown fields.
 
 Keys are written in transactions of up to 128. If the import fails, earlier keys stay imported, and it is safe to \
 run it again.
@@ -47,13 +52,17 @@ pub(super) struct ImportFlags {
     #[arg(default_value = "-")]
     file: PathBuf,
 
-    /// The program that wrote the file [default: kuberaft, with a warning if the file looks like another format]
+    /// The program that wrote the file [default: kuberaft, unless the file looks like another format]
     #[arg(long, value_enum, value_name = "PROGRAM")]
     from: Option<Exporter>,
 
     /// Write nothing, and list the keys that would be created, overwritten or skipped
     #[arg(long)]
     dry_run: bool,
+
+    /// Import without checking the input first, and only warn of what is lost, such as keys with a TTL or a lease
+    #[arg(short, long)]
+    yes: bool,
 
     #[command(flatten)]
     keys: KeyFlags,
@@ -99,6 +108,29 @@ fn other_command(path: &std::path::Path) -> Option<&'static str> {
     }
 }
 
+fn keys_of(
+    args: &ImportFlags,
+    input: Box<dyn Read + Send>,
+    verb: &'static str,
+) -> Result<KeySource, CliError> {
+    let input = Box::new(progress::file_bar(verb, &args.file).wrap_read(input));
+    KeySource::new(&file::input_name(&args.file), input, args.from, &args.keys)
+}
+
+/// Reads the input to its end, and returns it from its start unless it is malformed or something would be lost.
+fn checked_input(args: &ImportFlags) -> Result<Box<dyn Read + Send>, CliError> {
+    let input = RereadableInput::open(&args.file)?;
+    let mut source = keys_of(args, input.reader()?, "Checking")?;
+    let stopped =
+        |error: CliError| error.reworded(|message| format!("{message}\nkeys imported before that: 0"));
+    while source.next().map_err(stopped)?.is_some() {}
+    let losses = source.into_losses();
+    if !losses.is_empty() {
+        terminal::require_consent(args.yes, &losses.join("\n"))?;
+    }
+    input.reader()
+}
+
 fn import_keys(args: &ImportFlags) -> Result<(), CliError> {
     let mut importer = Importer {
         flags: &args.client,
@@ -107,8 +139,9 @@ fn import_keys(args: &ImportFlags) -> Result<(), CliError> {
         report: ImportReport::default(),
         preview: args.dry_run.then(|| ImportPreview::new(args.answer.output)),
     };
-    let mut source =
-        KeySource::open(&args.file, args.from, &args.keys, &progress::file_bar("Importing", &args.file))?;
+    let is_checked = !args.yes && !args.dry_run;
+    let input = if is_checked { checked_input(args)? } else { input::open(&args.file)? };
+    let mut source = keys_of(args, input, "Importing")?;
     let ended = block_on(async {
         loop {
             match source.next() {
@@ -118,7 +151,12 @@ fn import_keys(args: &ImportFlags) -> Result<(), CliError> {
             }
         }
     });
-    drop(source);
+    let losses = source.into_losses();
+    if !is_checked {
+        for loss in losses {
+            note!("warning: {loss}");
+        }
+    }
     if let Some(preview) = &importer.preview {
         return ended.and_then(|()| preview.show_summary());
     }

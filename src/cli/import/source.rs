@@ -1,20 +1,19 @@
 //! Reads the keys of an export of kuberaft, etcdctl or Consul.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::ValueEnum;
-use indicatif::ProgressBar;
-use kuberaft_types::internal::shown_key;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use super::losses::{Loss, Losses};
+use crate::cli::CliError;
 use crate::cli::snapshot::KeyFlags;
-use crate::cli::{CliError, file};
 use crate::client::wire::Text;
 use crate::input::{self, JsonRecord, JsonRecordError, JsonRecords};
 use crate::types::LeaseId;
@@ -22,19 +21,9 @@ use crate::types::LeaseId;
 /// Longest object, in bytes: the longest value that a server can be set to take, with each byte written as `\u0000`.
 const OBJECT_BYTES_MAX: usize = 20 << 20;
 
-const LOOKS_LIKE_ETCD: &str = "this looks like an export of etcdctl, but its base64 keys and values are stored undecoded. \
-                               Pass --from etcd to decode them, or --from kuberaft if they are text";
-const LOOKS_LIKE_CONSUL: &str = "this looks like an export of Consul, but its base64 values are stored undecoded. \
-                                 Pass --from consul to decode them, or --from kuberaft if they are text";
-const FLAGS_DROPPED: &str = "Consul's `flags` are not supported, so they are not imported";
-const INCOMPLETE: &str =
-    "the export has only a part of the keys (`more` is true): export them without --limit";
-
 /// What the exporters write about a key's past. The cluster sets its own, so nothing is lost.
 const BOOKKEEPING: [&str; 6] =
     ["mod_revision", "version", "revision", "CreateIndex", "ModifyIndex", "LockIndex"];
-/// A file may have other names in each line.
-const UNKNOWN_FIELDS_MAX: usize = 10;
 
 /// The program that wrote an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -96,31 +85,26 @@ pub(super) struct KeySource {
     from: Option<Exporter>,
     /// An object with revisions had text that is no base64, so `list -o json` wrote the file.
     is_listing: bool,
-    warned: Vec<&'static str>,
-    /// Those that a warning has named.
-    unknown_fields: BTreeSet<String>,
+    losses: Losses,
 }
 
 impl KeySource {
-    pub(super) fn open(
-        path: &Path,
+    /// Reads `input`, which messages call `name`.
+    pub(super) fn new(
+        name: &str,
+        input: Box<dyn Read + Send>,
         from: Option<Exporter>,
         keys: &KeyFlags,
-        bar: &ProgressBar,
     ) -> Result<Self, CliError> {
-        let name = file::input_name(path);
-        let reader = file::open(path).map_err(|error| file::failed("open", path, &error))?;
-        let reader = keys.unseal(Path::new(&name), Box::new(bar.wrap_read(reader)))?;
+        let reader = keys.unseal(Path::new(name), input)?;
         let records =
-            JsonRecords::new(reader, "kvs", OBJECT_BYTES_MAX).map_err(|error| failure(&name, error))?;
-        Ok(Self {
-            name,
-            records,
-            from,
-            is_listing: false,
-            warned: Vec::new(),
-            unknown_fields: BTreeSet::new(),
-        })
+            JsonRecords::new(reader, "kvs", OBJECT_BYTES_MAX).map_err(|error| failure(name, error))?;
+        Ok(Self { name: name.to_owned(), records, from, is_listing: false, losses: Losses::default() })
+    }
+
+    /// Describes what importing the objects that were read would lose.
+    pub(super) fn into_losses(self) -> Vec<String> {
+        self.losses.describe(&self.name)
     }
 
     pub(super) fn next(&mut self) -> Result<Option<SourceKey>, CliError> {
@@ -132,7 +116,7 @@ impl KeySource {
             let mut fields: ExportedFields = record.parse()?;
             if fields.is_envelope() {
                 if fields.more == Some(Value::Bool(true)) {
-                    self.warn(record.line, INCOMPLETE);
+                    self.losses.add(record.line, Loss::Incomplete);
                 }
                 continue;
             }
@@ -140,10 +124,14 @@ impl KeySource {
             let key = self
                 .key(&record, fields)
                 .map_err(|what| JsonRecordError::Content { line: record.line, what })?;
-            self.warn_of_unknown(
-                record.line,
-                others.into_iter().filter_map(|(name, value)| value.map(|_| name)),
-            );
+            for (name, value) in others {
+                if value.is_some() && !BOOKKEEPING.contains(&name.as_str()) {
+                    self.losses.add_unknown_field(record.line, name);
+                }
+            }
+            if key.has_lease {
+                self.losses.add(record.line, Loss::Leased);
+            }
             return Ok(Some(key));
         }
         Ok(None)
@@ -153,18 +141,25 @@ impl KeySource {
         // Only etcd writes an envelope, so that needs no --from.
         let (key, value, has_lease) = match self.from.or(record.is_enveloped.then_some(Exporter::Etcd)) {
             Some(Exporter::Kuberaft) => of_kuberaft(fields)?,
-            Some(Exporter::Etcd) => of_etcd(fields)?,
+            Some(Exporter::Etcd) => {
+                // One key without a value is just empty. If none has one, they were left out.
+                match fields.value {
+                    Some(_) => self.losses.rule_out(Loss::NoValues),
+                    None => self.losses.add(record.line, Loss::NoValues),
+                }
+                of_etcd(fields)?
+            }
             Some(Exporter::Consul) => {
                 if fields.flags.as_ref().or(fields.api_flags.as_ref()).is_some_and(|flags| *flags != 0) {
-                    self.warn(record.line, FLAGS_DROPPED);
+                    self.losses.add(record.line, Loss::ConsulFlags);
                 }
                 of_consul(fields)?
             }
             None => match self.guess(&fields) {
                 None => of_kuberaft(fields)?,
-                Some((from, warning)) => {
+                Some((from, loss)) => {
                     let key = of_kuberaft(fields).map_err(|what| format!("{what}; try --from {from}"))?;
-                    self.warn(record.line, warning);
+                    self.losses.add(record.line, loss);
                     key
                 }
             },
@@ -172,48 +167,19 @@ impl KeySource {
         Ok(SourceKey { key, value, has_lease, line: record.line, bytes: record.text.len() })
     }
 
-    /// Returns the `--from` that an object suggests, and the warning for it. It cannot be sure: `list -o json` writes the
+    /// Returns the `--from` that an object suggests, and the loss without it. It cannot be sure: `list -o json` writes the
     /// same fields as etcdctl, and a word such as `test` is valid base64.
-    fn guess(&mut self, fields: &ExportedFields) -> Option<(&'static str, &'static str)> {
+    fn guess(&mut self, fields: &ExportedFields) -> Option<(&'static str, Loss)> {
         let is_base64 = |field: &Option<Value>| decode("", field.as_ref()).is_ok();
         if fields.create_revision.is_some() && !self.is_listing {
             self.is_listing = !(is_base64(&fields.key) && is_base64(&fields.value));
-            return (!self.is_listing).then_some(("etcd", LOOKS_LIKE_ETCD));
+            if self.is_listing {
+                self.losses.rule_out(Loss::LooksLikeEtcd);
+            }
+            return (!self.is_listing).then_some(("etcd", Loss::LooksLikeEtcd));
         }
         let is_consul = (fields.flags.is_some() && is_base64(&fields.value)) || fields.api_flags.is_some();
-        is_consul.then_some(("consul", LOOKS_LIKE_CONSUL))
-    }
-
-    /// Warns of the fields that are dropped, unless an earlier line had them.
-    fn warn_of_unknown(&mut self, line: u64, fields: impl Iterator<Item = String>) {
-        let room = UNKNOWN_FIELDS_MAX - self.unknown_fields.len();
-        let is_new =
-            |name: &String| !BOOKKEEPING.contains(&name.as_str()) && !self.unknown_fields.contains(name);
-        let new: Vec<String> = fields.filter(is_new).take(room).collect();
-        if new.is_empty() {
-            return;
-        }
-        let names: Vec<String> = new.iter().map(|name| format!("`{}`", shown_key(name.as_bytes()))).collect();
-        let plural = if new.len() == 1 { "" } else { "s" };
-        let has_ttl = new.iter().any(|name| name.eq_ignore_ascii_case("ttl"));
-        let advice = if has_ttl {
-            "; imported keys never expire, so write those with `kuberaft put --ttl`"
-        } else {
-            ""
-        };
-        note!(
-            "warning: line {line} of {}: ignoring the unknown field{plural} {}{advice}",
-            self.name,
-            names.join(", ")
-        );
-        self.unknown_fields.extend(new);
-    }
-
-    fn warn(&mut self, line: u64, warning: &'static str) {
-        if !self.warned.contains(&warning) {
-            self.warned.push(warning);
-            note!("warning: line {line} of {}: {warning}", self.name);
-        }
+        is_consul.then_some(("consul", Loss::LooksLikeConsul))
     }
 }
 

@@ -135,12 +135,12 @@ fn what_is_exported_can_be_imported_whatever_its_bytes_are() {
     lines.push(format!("{{\"key\":\"long\",\"value\":{{\"base64\":\"{}\"}}}}", "////".repeat(500_000)));
     lines.push("{\"key\":\"alive\",\"value\":\"\",\"lease\":\"00000000000000ab\"}\n".into());
     write("given", &lines.join("\n"));
-    assert_eq!(run(&["import", "given"]), "revision 6, keys imported: 303, left out: 1\n");
+    assert_eq!(run(&["import", "given", "--yes"]), "revision 6, keys imported: 303, left out: 1\n");
     let exported = run(&["export"]);
     assert_eq!(exported.lines().count(), 302);
     assert!(exported.contains("{\"key\":\"key-299\",\"value\":\"last\"}\n"));
     run(&["export", "-o", "exported"]);
-    run(&["del", "--prefix", ""]);
+    run(&["del", "--prefix", "", "--yes"]);
     run(&["import", "exported"]);
     assert_eq!(run(&["export"]), exported);
 

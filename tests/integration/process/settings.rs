@@ -104,7 +104,7 @@ fn data_in_a_folder_that_is_called_tilde_stays_in_use() {
 
 /// Imports a file into the emptied store. Returns the exit code, the keys with their values, and standard error.
 fn import(cluster: &Cluster, file: impl AsRef<[u8]>, flags: &[&str]) -> (i32, String, String) {
-    assert!(cluster.command(&["del", "--prefix", ""]).status.success());
+    assert!(cluster.command(&["del", "--prefix", "", "--yes"]).status.success());
     fs::write(cluster.directory.path().join("file"), file).unwrap();
     let output = cluster.command(&[&["import", "file"], flags].concat());
     let exported = String::from_utf8(cluster.command(&["export"]).stdout).unwrap();
@@ -133,52 +133,69 @@ fn import_and_txn_read_json_however_it_was_saved() {
 }
 
 #[test]
-fn import_warns_once_of_a_field_that_it_drops() {
+fn import_stops_at_a_field_that_it_would_drop_and_names_it_once() {
     let cluster = Cluster::start(1);
     let lines = r#"{"key":"a","value":"1","ttl":null}
                    {"key":"b","value":"2","ttl":30}
                    {"key":"c","value":"3","ttl":60}"#;
     let (code, keys, said) = import(&cluster, lines, &[]);
+    assert!(code == 2 && keys.is_empty() && said.contains("`ttl`") && said.contains("--yes"), "{said}");
+    let (code, keys, said) = import(&cluster, lines, &["--yes"]);
     assert_eq!((code, &*keys, said.lines().count()), (0, "a=1 b=2 c=3", 1), "{said}");
-    assert!(said.contains("line 2 of file: ignoring the unknown field `ttl`"), "{said}");
+    assert!(said.contains("line 2 of file: the unknown field `ttl` is dropped"), "{said}");
     for command in [&["get", "a", "-o", "json"][..], &["list", "-o", "json"], &["export"]] {
         assert_eq!(import(&cluster, cluster.command(command).stdout, &[]).2, "", "{command:?}");
     }
     let lines: Vec<_> = (0..50).map(|at| format!(r#"{{"key":"a","value":"1","field{at}":1}}"#)).collect();
-    assert_eq!(import(&cluster, lines.join("\n"), &[]).2.lines().count(), 10);
+    assert_eq!(import(&cluster, lines.join("\n"), &["--yes"]).2.lines().count(), 10);
 }
 
 #[test]
-fn import_decodes_the_base64_of_etcdctl_and_consul_or_warns() {
+fn import_decodes_the_base64_of_etcdctl_and_consul_or_stops() {
     let cluster = Cluster::start(1);
     let etcd = r#"{"key":"Y29sb3I=","create_revision":2,"mod_revision":2,"version":1,"value":"Ymx1ZQ=="}"#;
     let consul = r#"[{"key":"color","flags":0,"value":"Ymx1ZQ=="}]"#;
     let consul_api = r#"[{"LockIndex":0,"Key":"color","Flags":0,"Value":"Ymx1ZQ=="}]"#;
     for (file, from) in [(etcd, "etcd"), (consul, "consul"), (consul_api, "consul")] {
         assert_eq!(import(&cluster, file, &["--from", from]), (0, "color=blue".into(), String::new()));
-        let (_, _, said) = import(&cluster, file, &[]);
-        assert!(said.contains(&format!("--from {from}")), "{said}");
+        let (code, keys, said) = import(&cluster, file, &[]);
+        assert!(code != 0 && keys.is_empty() && said.contains(&format!("--from {from}")), "{said}");
     }
     assert_eq!(import(&cluster, etcd, &["--from=kuberaft"]), (0, "Y29sb3I==Ymx1ZQ==".into(), String::new()));
     let (empty, leased) = (r#"{"key":"ZW1wdHk="}"#, r#"{"key":"bG9jaw==","lease":7587869437216}"#);
     let whole =
         format!(r#"{{"header":{{"revision":4}},"kvs":[{etcd},{empty},{leased}],"more":true,"count":9}}"#);
-    let (code, keys, said) = import(&cluster, whole, &[]);
-    assert!(code == 0 && keys == "color=blue empty=" && said.contains("only a part"), "{keys} {said}");
+    let (code, keys, said) = import(&cluster, &whole, &[]);
+    assert!(code == 2 && keys.is_empty() && said.contains("only a part") && said.contains("lease"), "{said}");
+    let (code, keys, said) = import(&cluster, whole, &["--yes"]);
+    assert!(code == 0 && keys == "color=blue empty=" && !said.contains("--keys-only"), "{keys} {said}");
+    let flagged = r#"{"key":"color","flags":7,"value":"Ymx1ZQ=="}"#;
+    for (file, from, cause) in [(empty, "etcd", "--keys-only"), (flagged, "consul", "`flags`")] {
+        let (code, keys, said) = import(&cluster, file, &["--from", from]);
+        assert!(code == 2 && keys.is_empty() && said.contains(cause), "{said}");
+    }
+    // Its second key shows that this listing is not base64.
+    let listing =
+        r#"{"key":"test","value":"blue","create_revision":2} {"key":"z","value":"1","create_revision":3}"#;
+    assert_eq!(import(&cluster, listing, &[]), (0, "test=blue z=1".into(), String::new()));
 }
 
 #[test]
-fn import_sets_exactly_the_keys_before_a_bad_line() {
+fn import_sets_no_key_of_a_malformed_file_and_exactly_those_before_a_rejected_one() {
     let cluster = Cluster::start(1);
     let line = |key: &str| format!("{{\"key\":\"{key}\",\"value\":\"1\"}}\n");
-    for bad in [
-        "oops\n".to_owned(),
-        "{\"header\":\"c\"}\n".to_owned(),
-        "{\"key\":\"c\",\"value\":\"1\"\n".to_owned(),
-        line(""),
-        line(&"k".repeat(5000)),
+    for (bad, is_malformed) in [
+        ("oops\n".to_owned(), true),
+        ("{\"header\":\"c\"}\n".to_owned(), true),
+        ("{\"key\":\"c\",\"value\":\"1\"\n".to_owned(), true),
+        (line(""), false),
+        (line(&"k".repeat(5000)), false),
     ] {
-        let (code, keys, said) = import(&cluster, [line("a"), line("b"), bad, line("d")].concat(), &[]);
+        let file = [line("a"), line("b"), bad, line("d")].concat();
+        let (code, keys, said) = import(&cluster, &file, &[]);
+        assert_eq!((code, keys.as_str()), (1, if is_malformed { "" } else { "a=1 b=1" }), "{said}");
+        assert!(said.contains("error: line 3"), "{said}");
+        let (code, keys, said) = import(&cluster, &file, &["--yes"]);
         assert_eq!((code, keys.as_str()), (1, "a=1 b=1"), "{said}");
         assert!(said.contains("error: line 3") && said.contains("keys imported before that: 2"), "{said}");
     }
