@@ -7,14 +7,15 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::Args;
+use kuberaft_archiver::internal::{FileTarget, is_standard_output};
 use kuberaft_backup::internal::{Keyring, Sealer};
 use serde::Serialize;
 
-use super::CliError;
 use super::client::{ClientFlags, block_on, unless_interrupted};
-use super::file::{Destination, FileWriter};
+use super::file::{Destination, FileWriter, refuse_encrypted_name};
 use super::moment::{ChosenState, MomentFlags, SourceFlags, entries};
 use super::progress::{self, ProgressUnit};
+use super::{CliError, terminal};
 use crate::client::Listing;
 use crate::client::wire::{KeyEntry, Text};
 use crate::kv::View;
@@ -44,9 +45,17 @@ pub(super) struct ExportFlags {
     #[command(flatten)]
     moment: MomentFlags,
 
-    /// Encrypt the output also where the key alone does not: with --from, or to standard output with the key from the variable
+    /// Fail if no encryption key is given, instead of writing plain text
     #[arg(long, requires = "encryption_key_file")]
     encrypt: bool,
+
+    /// Write plain text although an encryption key is given, which then only decrypts --from
+    #[arg(long, conflicts_with = "encrypt")]
+    plaintext: bool,
+
+    /// Confirm that an export without keys replaces an existing file
+    #[arg(short, long)]
+    yes: bool,
 
     #[command(flatten)]
     client: ClientFlags,
@@ -68,24 +77,22 @@ struct KeyLine {
 /// Writes the keys with a prefix, all of one revision, page by page.
 pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
     // In all other commands, `-o` is a format.
-    let format =
-        args.output.to_str().filter(|name| ["json", "text", "table"].contains(name)).map(str::to_owned);
-    write(args)?;
-    if let Some(name) = format {
-        note!(
-            "note: wrote a file named `{name}`; `export -o` takes a file name, and the format is always JSON Lines"
-        );
+    if let Some(name @ ("json" | "text" | "table")) = args.output.to_str() {
+        return Err(CliError::Usage(format!(
+            "`export -o` takes a file name, and the format is always JSON Lines: leave it out, or pass `-o ./{name}` for a file"
+        )));
     }
-    Ok(())
-}
-
-fn write(args: ExportFlags) -> Result<(), CliError> {
-    let is_output = args.output.as_os_str() == "-";
+    let is_output = is_standard_output(&args.output);
     let keyring = output_keys(&args, is_output)?;
     // Unlike a snapshot, lines of text may go to a terminal.
-    let target =
-        if is_output && keyring.is_empty() { Destination::Output } else { Destination::of(&args.output)? };
-    let mut file = ExportWriter { file: FileWriter::open(target)?, sealer: keyring.sealer() };
+    let target = if is_output { Destination::Output } else { Destination::of(&args.output)? };
+    let at_risk = match &target {
+        Destination::File(FileTarget::Regular(path)) if !args.yes => {
+            path.metadata().is_ok_and(|file| file.len() > 0).then(|| path.clone())
+        }
+        _ => None,
+    };
+    let mut file = ExportWriter { file: FileWriter::open(target)?, sealer: keyring.sealer(), at_risk };
     let prefix: Bytes = args.prefix.into_vec().into();
     let revision = match args.moment.choose(&args.source, &args.client)? {
         ChosenState::Live(revision) => revision,
@@ -112,9 +119,10 @@ fn write(args: ExportFlags) -> Result<(), CliError> {
             }
         }
     }))?;
+    // Off the screen before a question.
+    let is_shown = progress.map(drop).is_some();
     file.finish()?;
-    if let Some(progress) = progress {
-        drop(progress);
+    if is_shown {
         note!("revision {revision}, keys exported: {keys}");
     }
     Ok(())
@@ -123,15 +131,17 @@ fn write(args: ExportFlags) -> Result<(), CliError> {
 /// Returns the keys that encrypt the output, or none.
 fn output_keys(args: &ExportFlags, is_output: bool) -> Result<Keyring, CliError> {
     let keys = &args.source.point.archive.keys;
-    // There, the key was given to decrypt an archive, or for a whole shell, and scripts expect JSON.
-    let is_for_reading = args.source.from.is_some() || (is_output && keys.is_from_variable());
-    if args.encrypt || !is_for_reading {
-        return keys.read();
+    if args.plaintext || !keys.is_given() {
+        let remedy = if keys.is_given() { "leave out --plaintext" } else { "pass --encryption-key-file" };
+        refuse_encrypted_name(&args.output, remedy)?;
+        return Ok(Keyring::default());
     }
-    if keys.is_given() {
-        note!("note: the export is not encrypted; pass --encrypt for that");
+    if is_output && stdout().is_terminal() {
+        return Err(CliError::Usage(
+            "with an encryption key, the export is encrypted: redirect it, or pass --plaintext to read it here".to_owned(),
+        ));
     }
-    Ok(Keyring::default())
+    keys.read()
 }
 
 fn export_view(view: &View, prefix: &[u8], mut file: ExportWriter) -> Result<(), CliError> {
@@ -149,6 +159,8 @@ fn export_view(view: &View, prefix: &[u8], mut file: ExportWriter) -> Result<(),
 struct ExportWriter {
     file: FileWriter,
     sealer: Sealer,
+    /// The file that would be lost, until a key is written. Exporting a prefix again after its deletion must not destroy the only copy.
+    at_risk: Option<PathBuf>,
 }
 
 impl ExportWriter {
@@ -158,11 +170,16 @@ impl ExportWriter {
             let line = KeyLine { key, value: value.unwrap_or_default(), lease };
             serde_json::to_writer(&mut lines, &line).expect("a line has only string keys");
             lines.push(b'\n');
+            self.at_risk = None;
         }
         self.file.write(&self.sealer.seal(&lines))
     }
 
     fn finish(mut self) -> Result<(), CliError> {
+        if let Some(path) = &self.at_risk {
+            let hazard = format!("no key matches, so an empty export would replace {}", path.display());
+            terminal::require_consent(false, &hazard)?;
+        }
         self.file.write(&self.sealer.finish())?;
         self.file.finish()
     }

@@ -34,6 +34,21 @@ impl Destination {
     }
 }
 
+/// Refuses a name that promises encryption, for output that has none. `remedy` says how to get it.
+pub(super) fn refuse_encrypted_name(path: &Path, remedy: &str) -> Result<(), CliError> {
+    // On Linux, this link leads to the file that the shell has opened for `> FILE`.
+    let path = if is_standard_output(path) { Path::new("/dev/stdout") } else { path };
+    let resolved = path.canonicalize();
+    let mut names = [path].into_iter().chain(resolved.as_deref().ok());
+    match names.find(|name| name.extension().is_some_and(|end| end.eq_ignore_ascii_case("age"))) {
+        None => Ok(()),
+        Some(name) => Err(CliError::Usage(format!(
+            "{} is named like an encrypted file, but would hold plain text: {remedy}, or choose another name",
+            name.display()
+        ))),
+    }
+}
+
 /// Writes a small file whole.
 pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     let mut file = FileWriter::open(Destination::of(path)?)?;

@@ -59,17 +59,13 @@ fn keys_are_browsed_by_prefix() {
         ok(&cluster, "status -o table").contains("\nRevision 7, 4 keys, ").then_some(())
     });
     assert_eq!(parsed(&cluster, "status")[0]["usage"]["keys"], 4);
-    let (_, _, note) = run(&cluster, "export -o json", "");
+    let (code, _, said) = run(&cluster, "export -o json", "");
     assert!(
-        note.contains("wrote a file named `json`") && cluster.nodes[0].home().join("json").is_file(),
-        "{note}"
+        code == 2 && said.contains("-o ./json") && !cluster.nodes[0].home().join("json").exists(),
+        "{said}"
     );
-    let (code, printed, warning) = run(&cluster, "del --prefix ", "");
-    assert!(
-        code == 0 && printed.ends_with("keys deleted: 4\n") && warning.contains("deletes all keys"),
-        "{warning}"
-    );
-    assert_eq!(run(&cluster, "del --yes --prefix ", "").2, "");
+    let (code, printed, said) = run(&cluster, "del --yes --prefix ", "");
+    assert!(code == 0 && printed.ends_with("keys deleted: 4\n") && said.is_empty(), "{said}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use crate::harness::{Cluster, program, until};
 
 /// Runs a script in which `$K` is the program. Returns the exit code, and both outputs in order.
-fn shell(cluster: &Cluster, script: &str) -> (i32, String) {
+pub(super) fn shell(cluster: &Cluster, script: &str) -> (i32, String) {
     let home = cluster.directory.path();
     let script = format!("export K=\"$0\"; exec 2>&1 </dev/null; {script}");
     let mut command = program(&["/bin/sh".into(), "-c".into(), script], home);
@@ -18,7 +18,7 @@ fn shell(cluster: &Cluster, script: &str) -> (i32, String) {
 }
 
 #[track_caller]
-fn check(cluster: &Cluster, script: &str, code: i32, part: &str) {
+pub(super) fn check(cluster: &Cluster, script: &str, code: i32, part: &str) {
     let (ended, printed) = shell(cluster, script);
     assert!(ended == code && printed.contains(part), "{script}: {ended}: {printed}");
 }

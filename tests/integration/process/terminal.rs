@@ -62,7 +62,9 @@ fn a_terminal_gets_questions_escapes_colours_and_progress() {
         assert!(shown.contains("/s, ") && shown.contains(" left"), "{shown:?}");
     }
     assert!(fs::read_to_string(cluster.nodes[0].home().join("keys")).unwrap().starts_with(r#"{"key":"k""#));
-    check(&["del", "--prefix", ""], "\n", 1, "nothing was deleted");
+    check(&["snapshot", "keygen", "key"], "", 0, "");
+    check(&["export", "--encryption-key-file=key"], "", 2, "--plaintext");
+    check(&["del", "--prefix", ""], "\n", 1, "nothing was changed");
     check(&["del", "--prefix", ""], "y\n", 0, "keys deleted: 1");
 }
 

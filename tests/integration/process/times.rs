@@ -68,10 +68,12 @@ fn an_export_with_a_key_is_encrypted_and_import_reads_it() {
 
     printed(&cluster, &["snapshot", "save", "backup", key]);
     for (flags, is_encrypted) in [
-        (&[][..], false),
+        (&[][..], true),
+        (&["--plaintext"], false),
         (&[key], true),
         (&["--encrypt"], true),
-        (&["--from=backup", key], false),
+        (&["--from=backup"], true),
+        (&["--from=backup", key, "--plaintext"], false),
         (&["--from=backup", "--encrypt"], true),
     ] {
         let mut command = program(&[], directory);
@@ -81,9 +83,9 @@ fn an_export_with_a_key_is_encrypted_and_import_reads_it() {
             &cluster.addresses()[0],
         ]);
         let output = command.args(flags).output().unwrap();
-        let says_plain = String::from_utf8(output.stderr).unwrap().contains("not encrypted");
+        let is_readable = String::from_utf8_lossy(&output.stdout).contains("precious");
         assert_eq!(
-            (output.stdout.starts_with(b"age-"), says_plain),
+            (output.stdout.starts_with(b"age-"), is_readable),
             (is_encrypted, !is_encrypted),
             "{flags:?}"
         );
