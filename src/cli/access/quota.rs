@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::{AccessFlags, NamedFlags, check_quota_prefix, shown, shown_name, source, table};
-use crate::cli::{CliError, terminal};
+use crate::cli::CliError;
 use crate::client::wire::{AccessRequest, QuotaEntry, QuotaLimits};
 use crate::config::Size;
 
@@ -35,7 +35,7 @@ pub(in crate::cli) struct SetQuotaFlags {
     /// Maximum number of keys
     #[arg(long, value_name = "COUNT", group = "limits")]
     max_keys: Option<u64>,
-    /// Confirm a prefix that is empty or contains a `*`
+    /// Confirm a prefix that contains a `*`
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -53,9 +53,6 @@ pub(in crate::cli) fn run(command: QuotaCommand) -> Result<(), CliError> {
         }) => {
             let limits =
                 QuotaLimits::new(&name, prefix.as_bytes(), max_bytes.map(|size| size.0 as u64), max_keys);
-            if prefix.is_empty() {
-                terminal::require_consent(yes, "an empty prefix puts ALL keys under this quota")?;
-            }
             check_quota_prefix(&limits.prefix, yes)?;
             common.change(&AccessRequest::SetQuota(limits), &format!("quota {name} set"))
         }

@@ -30,7 +30,6 @@ fn an_unset_variable_or_a_failed_pipe_changes_nothing() {
         ("false | $K put key -", "<VALUE> is missing"),
         (r#"$K role grant team read --prefix "$UNSET""#, "ALL keys"),
         ("$K quota set q --prefix 'team/*' --max-keys 9", "not a wildcard"),
-        (r#"$K quota set q --prefix "$UNSET" --max-keys 9"#, "ALL keys"),
     ] {
         check(&cluster, "$K put key value", 0, "");
         needs_yes(&cluster, script, cause);
@@ -38,7 +37,7 @@ fn an_unset_variable_or_a_failed_pipe_changes_nothing() {
     for range in [r#"--from-key "$UNSET""#, r#""$UNSET" --to m"#, r#"a --to "$UNSET""#] {
         check(&cluster, &format!("$K role grant team write {range}"), 1, "must not be empty");
     }
-    check(&cluster, "$K quota delete q", 0, "");
+    check(&cluster, r#"$K quota set q --prefix "$UNSET" --max-keys 9"#, 1, "a quota needs");
     needs_yes(
         &cluster,
         "echo 'quotas: [{name: d, prefix: a/*, maxKeys: 9}]' | $K auth apply -",
