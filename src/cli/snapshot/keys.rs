@@ -4,8 +4,7 @@ use std::io::{Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::Args;
 use kuberaft_backup::internal::{Keyring, generate_key};
 
 use super::super::CliError;
@@ -14,10 +13,6 @@ use super::super::file::failed;
 /// The flag that names the keys.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct KeyFlags {
-    // First, because parsing the next field removes what this one asks about.
-    #[command(flatten)]
-    origin: KeyOrigin,
-
     /// File with age keys, as written by `snapshot keygen` or age-keygen
     ///
     /// The first key encrypts; any of them can decrypt.
@@ -28,41 +23,9 @@ pub(in crate::cli) struct KeyFlags {
     keyring: OnceLock<Keyring>,
 }
 
-/// Whether the key file comes from the variable. It has no flag of its own.
-#[derive(Clone, Copy, Debug)]
-struct KeyOrigin {
-    is_variable: bool,
-}
-
-impl FromArgMatches for KeyOrigin {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(Self {
-            is_variable: matches.value_source("encryption_key_file") == Some(ValueSource::EnvVariable),
-        })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|origin| *self = origin)
-    }
-}
-
-impl Args for KeyOrigin {
-    fn augment_args(command: Command) -> Command {
-        command
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        command
-    }
-}
-
 impl KeyFlags {
     pub(in crate::cli) fn is_given(&self) -> bool {
         self.encryption_key_file.is_some()
-    }
-
-    pub(in crate::cli) fn is_from_variable(&self) -> bool {
-        self.origin.is_variable
     }
 
     /// Returns the plaintext of the input at `path`. The key file is read only if that is encrypted.

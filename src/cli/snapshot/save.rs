@@ -9,7 +9,7 @@ use kuberaft_backup::internal::Retention;
 
 use super::super::CliError;
 use super::super::client::{ClientFlags, ReadMode, block_on, unless_interrupted};
-use super::super::file::Destination;
+use super::super::file::{Destination, refuse_encrypted_name};
 use super::super::output::Output;
 use super::keys::KeyFlags;
 use super::notices::StderrObserver;
@@ -76,6 +76,9 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
     }
     block_on(async {
         let (shelf, keyring) = (args.to.as_deref().map(Shelf::at).transpose()?, args.keys.read()?);
+        if let Some(path) = args.file.as_deref().filter(|_| keyring.is_empty()) {
+            refuse_encrypted_name(path, "pass --encryption-key-file")?;
+        }
         let destination = args.file.as_deref().map(Destination::of).transpose()?;
         let is_output = matches!(destination, Some(Destination::Output));
         let mut sink = match (destination, &shelf) {

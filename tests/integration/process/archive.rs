@@ -156,7 +156,7 @@ fn an_encrypted_archive_undoes_a_mistake_by_its_time_and_outlives_the_cluster() 
     archived(&cluster, 3, &[key]);
 
     succeed(&directory, &["export", "app/", "--from=archive", &before, key, "-o", "app.jsonl"]);
-    cluster.insist(&["import", "app.jsonl"], &[]);
+    cluster.insist(&["import", "app.jsonl", key], &[]);
     assert_eq!(cluster.nodes[0].fetch("/get?key=app/a"), (200, "precious".into()));
     archived(&cluster, 4, &[key]);
     cluster.nodes[0].kill();

@@ -55,9 +55,9 @@ def test_less_memory(test):
     cluster = test.cluster
     start_afresh(test)
     test.prepare()
-    # Keys stay in memory whatever their size, and these are about 70 MiB.
+    # Keys stay in memory whatever their size, and these are about 70 MiB. The pod has no room to check them first.
     lines = "".join(f'{{"key": "{number:04000}", "value": ""}}\n' for number in range(18_000))
-    cluster.kubectl("exec", "--stdin", pod_name(0), "--", "kuberaft", "import", "-", input=lines)
+    cluster.kubectl("exec", "--stdin", pod_name(0), "--", "kuberaft", "import", "-", "--yes", input=lines)
     cluster.upgrade("--set=resources.limits.memory=256Mi")
     wait_for_event(cluster, "RolloutWaits", "exceeds a quota")
     expect(len(updated(cluster)) == 1, f"the template has reached {updated(cluster)}")
