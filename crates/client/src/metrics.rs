@@ -163,7 +163,7 @@ metrics! {
     http_request_duration_seconds: HistogramVec = "kuberaft_http_request_duration_seconds", "HTTP request latency, until the response is ready", ["route"];
     http_memory_bytes: IntGaugeVec = "kuberaft_http_memory_bytes", "Memory used by in-flight request bodies or large responses", ["kind"];
     http_memory_max_bytes: IntGaugeVec = "kuberaft_http_memory_max_bytes", "Memory limit for request bodies or large responses; further ones wait", ["kind"];
-    tls_certificate_expiry_seconds: IntGaugeVec = "kuberaft_tls_certificate_expiry_seconds", "Unix time at which the current certificate expires, by port; `peer_secret` is the one derived from the peer secret", ["use"];
+    tls_certificate_expiry_seconds: IntGaugeVec = "kuberaft_tls_certificate_expiry_seconds", "Unix time at which a port's certificate chain (`client`, `peer`) or the next CA in its CA file (`client_ca`, `peer_ca`) expires; `peer_secret` is the certificate derived from the peer secret", ["use"];
     tls_handshakes_failed_total: IntCounterVec = "kuberaft_tls_handshakes_failed_total", "Connections rejected for lack of TLS or a certificate, by port", ["use"];
     log_lines_dropped_total: IntCounter = "kuberaft_log_lines_dropped_total", "Log lines dropped because their reader was slow or gone";
     follow_phase: IntGaugeVec = "kuberaft_follow_phase", "1 for the cluster's phase of following, 0 for the others", ["phase"];

@@ -10,6 +10,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
+use super::authorities::UnusableIssuer;
 use super::{Port, Wire};
 use crate::metrics::{IntCounter, Metrics};
 
@@ -31,6 +32,11 @@ pub struct Acceptor(Arc<AcceptorState>);
 #[must_use]
 pub fn accepted_port(acceptor: &Acceptor) -> Arc<Port> {
     Arc::clone(&acceptor.0.port)
+}
+
+/// Counts a connection that was refused after its handshake as one whose handshake failed.
+pub fn count_refusal(acceptor: &Acceptor) {
+    acceptor.0.refused.inc();
 }
 
 struct AcceptorState {
@@ -62,6 +68,8 @@ enum HandshakeError {
          for example with `openssl x509 -req -extfile <(echo extendedKeyUsage=clientAuth)`"
     )]
     OldCertificate,
+    #[error("{0}")]
+    Issuer(String),
     #[error("{0}")]
     Handshake(io::Error),
 }
@@ -122,6 +130,10 @@ impl Acceptor {
         }
         let acceptor = TlsAcceptor::from(Arc::clone(&self.0.port.material().server));
         let tls = acceptor.accept(tcp).await.map_err(|error| {
+            let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+            if let Some(issuer) = cause.and_then(UnusableIssuer::of) {
+                return HandshakeError::Issuer(issuer.to_string());
+            }
             // rustls passes this cause on without a type of its own.
             if error.to_string().contains("UnsupportedCertVersion") {
                 HandshakeError::OldCertificate

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -37,7 +36,7 @@ pub fn use_ring() {
 /// A certificate with its key, and when it ends.
 pub(super) struct CertificateAndKey {
     pub(super) key: Arc<CertifiedKey>,
-    /// Seconds since the epoch.
+    /// When the first certificate of the chain expires, in seconds since the epoch.
     pub(super) not_after: i64,
     /// The DNS names that it is valid for.
     pub(super) names: Vec<String>,
@@ -62,7 +61,7 @@ pub(super) fn pem_text(path: &Path, bytes: &[u8]) -> Result<Vec<u8>, TlsError> {
 }
 
 /// The certificates of a file, at least one.
-fn chain(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(super) fn chain(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     use tokio_rustls::rustls::pki_types::pem::Error;
     let wrong = |error| TlsError::Pem { path: path.to_owned(), what: "certificate", error };
     let pem = pem_text(path, pem)?;
@@ -85,6 +84,10 @@ pub(super) fn identity(
     if not_after < now_s() {
         return Err(TlsError::Expired { path: cert_path.clone(), until });
     }
+    // Nobody accepts the certificate once an intermediate CA has expired.
+    let intermediates = chain[1..].iter().filter_map(|issuer| parse_x509_certificate(issuer).ok());
+    let not_after =
+        intermediates.map(|(_, issuer)| issuer.validity().not_after.timestamp()).fold(not_after, i64::min);
     let names = dns_names(&parsed);
     let described = format!("serial {}, valid until {until}", parsed.raw_serial_as_string());
     let key = pem_text(key_path, key)?;
@@ -104,7 +107,7 @@ pub(super) fn identity(
     Ok(CertificateAndKey { key: Arc::new(key), not_after, names, described })
 }
 
-fn dns_names(certificate: &X509Certificate<'_>) -> Vec<String> {
+pub(super) fn dns_names(certificate: &X509Certificate<'_>) -> Vec<String> {
     let Ok(Some(names)) = certificate.subject_alternative_name() else { return Vec::new() };
     let names = names.value.general_names.iter().filter_map(|name| match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
@@ -159,30 +162,12 @@ pub(super) fn check_peer(
     Err(TlsError::Usage { path, missing })
 }
 
-/// The authorities of a file.
-pub(super) fn authorities(path: &Path, pem: &[u8]) -> Result<Arc<RootCertStore>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in chain(path, pem)? {
-        roots
-            .add(certificate)
-            .map_err(|error| TlsError::Certificate { path: path.to_owned(), why: error.to_string() })?;
-    }
-    Ok(Arc::new(roots))
-}
-
-/// The authorities that this machine trusts.
-pub(super) fn authorities_of_machine() -> Result<Arc<RootCertStore>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() { Err(TlsError::NoAuthority) } else { Ok(Arc::new(roots)) }
-}
-
 /// A host as certificates name it.
 pub(super) fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
     ServerName::try_from(host.to_owned()).map_err(|_| TlsError::Name(host.to_owned()))
 }
 
-fn now_s() -> i64 {
+pub(super) fn now_s() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
 }

@@ -11,6 +11,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 use tokio_rustls::{TlsConnector, TlsStream, client};
 
+use super::authorities::UnusableIssuer;
 use super::port::owned;
 use super::reloaded::ReloadedConfig;
 use super::{ConnectorSettings, TlsError, Wire, certificates};
@@ -119,6 +120,9 @@ pub fn reading_once(connector: &Connector) -> Connector {
 /// A handshake's failure, with what to do about it where that is known.
 fn explained(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    if let Some(issuer) = cause.and_then(UnusableIssuer::of) {
+        return io::Error::new(io::ErrorKind::InvalidData, issuer.to_string());
+    }
     let message = match cause {
         Some(rustls::Error::InvalidMessage(_)) => format!("it does not use TLS; use http:// ({error})"),
         // The latter is said of another authority of the same name.

@@ -5,6 +5,8 @@ use std::io;
 
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 
+use super::authorities::UnusableIssuer;
+
 /// What the innermost cause of a failed connection between members says and what to do about it; `None` if it is not of
 /// TLS.
 #[must_use]
@@ -42,6 +44,9 @@ fn tls_error<'a>(cause: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> 
 }
 
 fn sentence(error: &rustls::Error) -> String {
+    if let Some(issuer) = UnusableIssuer::of(error) {
+        return issuer.to_string();
+    }
     match error {
         rustls::Error::InvalidCertificate(error) => certificate(error),
         rustls::Error::AlertReceived(alert) => refused(*alert),

@@ -6,6 +6,8 @@
 //! cryptography (ring) serves all.
 
 mod accept;
+mod authorities;
+mod caller;
 mod certificates;
 mod connect;
 mod error;
@@ -46,12 +48,14 @@ const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use super::accept::{accepted_port, count_refusal};
+    pub use super::caller::CallerCertificate;
     #[cfg(feature = "fuzzing")]
     pub use super::connect::reading_once;
     pub use super::explain::is_about_certificate;
+    pub use super::peer::{dialled_port, member_hosts};
     pub use super::policy::dial_with;
-    pub use super::port::{certificate_expiry, peer_port_without_ca};
-    pub use super::{accept::accepted_port, peer::dialled_port};
+    pub use super::port::{certificate_expiries, peer_port_without_ca};
 }
 
 #[cfg(test)]

@@ -31,6 +31,20 @@ pub fn dialled_port(tls: &PeerTls) -> Arc<Port> {
     Arc::clone(&tls.port)
 }
 
+/// Returns the hosts for which the certificate of `member` may be valid, if it is dialled at `addresses`, each `host:port`.
+pub fn member_hosts<'a>(
+    tls: &PeerTls,
+    member: &str,
+    addresses: impl Iterator<Item = &'a str>,
+) -> Vec<String> {
+    let mut hosts = vec![certificate_name(member)];
+    match &tls.host_of {
+        Some(host_of) => hosts.push(host_of(member)),
+        None => hosts.extend(addresses.map(|address| host(address).to_owned())),
+    }
+    hosts
+}
+
 /// What a certificate says of the member that its holder claims to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {

@@ -14,10 +14,10 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{
-    self, CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme, SupportedCipherSuite,
+    self, DigitallySignedStruct, DistinguishedName, SignatureScheme, SupportedCipherSuite,
     SupportedProtocolVersion,
 };
-use x509_parser::{parse_x509_certificate, parse_x509_crl};
+use x509_parser::parse_x509_crl;
 
 use super::{IdentitySettings, PeerCertificate, TlsError, certificates};
 
@@ -99,18 +99,26 @@ impl PortSettings {
         )
     }
 
-    /// Adds these restrictions to `inner`. `crl` is the content of [`PortSettings::crl`].
+    /// Returns the revoked serial numbers. `crl` is the content of [`PortSettings::crl`].
+    pub(super) fn revoked(&self, crl: Option<&Vec<u8>>) -> Result<BTreeSet<Vec<u8>>, TlsError> {
+        let revoked = self.crl.as_deref().zip(crl).map(|(path, content)| revoked_serials(path, content));
+        Ok(revoked.transpose()?.unwrap_or_default())
+    }
+
+    /// Returns whether only certificates with certain names are accepted.
+    pub(super) fn has_allowed_names(&self) -> bool {
+        !self.allowed_names.is_empty() || !self.allowed_common_names.is_empty()
+    }
+
+    /// Adds the allowed names to `inner`.
     pub(super) fn restrict(
         &self,
         inner: Arc<dyn ClientCertVerifier>,
-        crl: Option<&[u8]>,
     ) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
         let names = self.allowed_names.iter().map(|name| certificates::server_name(name));
-        let revoked = self.crl.as_deref().zip(crl).map(|(path, content)| revoked_serials(path, content));
         Ok(Arc::new(RestrictedVerifier {
             names: names.collect::<Result<_, _>>()?,
             common_names: self.allowed_common_names.clone(),
-            revoked: revoked.transpose()?.unwrap_or_default(),
             inner,
         }))
     }
@@ -144,17 +152,7 @@ fn revoked_serials(path: &Path, content: &[u8]) -> Result<BTreeSet<Vec<u8>>, Tls
 struct RestrictedVerifier {
     names: Vec<ServerName<'static>>,
     common_names: Vec<String>,
-    revoked: BTreeSet<Vec<u8>>,
     inner: Arc<dyn ClientCertVerifier>,
-}
-
-impl RestrictedVerifier {
-    fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
-        !self.revoked.is_empty()
-            && parse_x509_certificate(certificate)
-                .ok()
-                .is_none_or(|(_, parsed)| self.revoked.contains(&parsed.serial.to_bytes_be()))
-    }
 }
 
 impl ClientCertVerifier for RestrictedVerifier {
@@ -169,9 +167,6 @@ impl ClientCertVerifier for RestrictedVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let verified = self.inner.verify_client_cert(end_entity, intermediates, now)?;
-        if self.is_revoked(end_entity) || intermediates.iter().any(|issuer| self.is_revoked(issuer)) {
-            return Err(CertificateError::Revoked.into());
-        }
         let parsed = ParsedCertificate::try_from(end_entity)?;
         self.names
             .iter()

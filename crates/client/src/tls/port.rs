@@ -5,16 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
+use prometheus::IntGaugeVec;
 use rcgen::ExtendedKeyUsagePurpose;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::version::TLS13;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
+use super::authorities::Authorities;
+use super::caller::OwnCall;
 use super::certificates::{self, CertificateAndKey, provider};
 use super::secret::{Leaf, certificate_name, warn_if_open};
 use super::self_signed::{self, AnyServer};
@@ -22,7 +25,7 @@ use super::{
     Administrators, ClientPortSettings, IdentitySettings, PeerSecrets, PeerSettings, PeerSource,
     PortSettings, SecretSettings, SecretSource, TlsError, TlsVersion,
 };
-use crate::metrics::{IntGauge, Metrics};
+use crate::metrics::Metrics;
 
 /// What peers speak inside.
 const ALPN_PEER: &[&[u8]] = &[b"h2"];
@@ -36,7 +39,13 @@ pub(super) struct Material {
     pub(super) client: Option<Arc<ClientConfig>>,
     /// DNS names of the certificate.
     pub(super) names: Vec<String>,
+    /// Verifies those that connect, if they need a certificate.
+    pub(super) callers: Option<Arc<dyn ClientCertVerifier>>,
+    /// Set if the handshake alone does not show that a caller is a member.
+    pub(super) own_call: Option<OwnCall>,
     not_after: i64,
+    /// When the next certificate of the CA file expires.
+    ca_not_after: Option<i64>,
     described: String,
     /// Of the members' secret, who administers.
     administrators: Option<Arc<Administrators>>,
@@ -99,7 +108,7 @@ impl HeldSecret {
 pub struct Port {
     files: CertificateSource,
     current: RwLock<LoadedMaterial>,
-    expiry: IntGauge,
+    expiry: IntGaugeVec,
 }
 
 struct LoadedMaterial {
@@ -201,10 +210,17 @@ impl Port {
     fn load(files: CertificateSource, metrics: &Metrics) -> Result<Self, TlsError> {
         let contents = files.read()?;
         let material = Arc::new(files.make(&contents)?);
-        let expiry = metrics.tls_certificate_expiry_seconds.with_label_values(&[files.expiry_use()]);
-        expiry.set(material.not_after);
         tracing::info!(port = files.port(), certificate = material.described, "TLS is on");
-        Ok(Self { files, current: RwLock::new(LoadedMaterial { contents, material }), expiry })
+        let expiry = metrics.tls_certificate_expiry_seconds.clone();
+        let port = Self { files, current: RwLock::new(LoadedMaterial { contents, material }), expiry };
+        port.report_expiries();
+        Ok(port)
+    }
+
+    fn report_expiries(&self) {
+        for (purpose, not_after) in certificate_expiries(self) {
+            self.expiry.with_label_values(&[purpose]).set(not_after);
+        }
     }
 
     /// `peer` or `client`.
@@ -239,17 +255,21 @@ impl Port {
             return Ok(());
         }
         let material = Arc::new(self.files.make(&contents)?);
-        self.expiry.set(material.not_after);
         tracing::info!(port = self.name(), certificate = material.described, "took over new certificates");
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = LoadedMaterial { contents, material };
+        self.report_expiries();
         Ok(())
     }
 }
 
-/// Returns what the certificate of `port` is used for, and the Unix time of its expiry in seconds.
+/// Returns what the certificate and the CA file of `port` are used for, each with the Unix time of its expiry in seconds.
 #[must_use]
-pub fn certificate_expiry(port: &Port) -> (&'static str, i64) {
-    (port.files.expiry_use(), port.material().not_after)
+pub fn certificate_expiries(port: &Port) -> Vec<(&'static str, i64)> {
+    let material = port.material();
+    let ca_use = if matches!(port.files, CertificateSource::Client(..)) { "client_ca" } else { "peer_ca" };
+    let mut expiries = vec![(port.files.expiry_use(), material.not_after)];
+    expiries.extend(material.ca_not_after.map(|not_after| (ca_use, not_after)));
+    expiries
 }
 
 /// A peer port that verifies those it dials with the system's CAs, and if it `is_mutual`, also those that connect.
@@ -354,11 +374,9 @@ impl CertificateSource {
         match (self, contents) {
             (Self::Peer(own, trust, restrictions), [cert, key, more @ ..]) => {
                 let identity = certificates::identity(own, cert, key)?;
-                let (ca, authorities, more) = match (trust, more) {
-                    (PeerTrust::File(path), [pem, more @ ..]) => {
-                        (path.as_path(), certificates::authorities(path, pem)?, more)
-                    }
-                    _ => (Path::new("the system's CAs"), certificates::authorities_of_machine()?, more),
+                let (authorities, more) = match (trust, more) {
+                    (PeerTrust::File(path), [pem, more @ ..]) => (Authorities::of_file(path, pem)?, more),
+                    _ => (Authorities::of_machine()?, more),
                 };
                 let is_mutual = !matches!(trust, PeerTrust::Machine { is_mutual: false });
                 let (dialling, crl) = match (&restrictions.dialling, more) {
@@ -370,10 +388,17 @@ impl CertificateSource {
                     _ => (None, more),
                 };
                 certificates::check_peer(own, &identity, (true, is_mutual && dialling.is_none()))?;
-                let verifier = verifier(ca, Arc::clone(&authorities))?;
-                let verifier = restrictions.restrict(verifier, crl.first().map(Vec::as_slice))?;
-                let verifier = if is_mutual { verifier } else { WebPkiClientVerifier::no_client_auth() };
-                peer_material(identity, dialling.as_ref(), Some((verifier, authorities)))
+                // Among the system's CAs, some always expire soon, and are none of this cluster's.
+                let ca_not_after =
+                    authorities.next_expiry_s().filter(|_| matches!(trust, PeerTrust::File(_)));
+                let authorities = Arc::new(authorities.revoking(restrictions.revoked(crl.first())?));
+                let callers = is_mutual.then(|| restrictions.restrict(authorities.clone())).transpose()?;
+                let own_call = (!restrictions.has_allowed_names()).then(|| {
+                    let certificate = dialling.as_ref().unwrap_or(&identity).key.cert[0].clone();
+                    OwnCall { is_also_served: certificate == identity.key.cert[0], certificate }
+                });
+                let material = peer_material(identity, dialling.as_ref(), callers, Some(authorities))?;
+                Ok(Material { own_call, ca_not_after, ..material })
             }
             (Self::Secret { source, member, lifetime }, [text]) => {
                 let nowhere = Path::new("the Secret");
@@ -385,14 +410,14 @@ impl CertificateSource {
             }
             (Self::Client(settings, restrictions), [cert, key, authorities @ ..]) => {
                 let identity = certificates::identity(&settings.identity, cert, key)?;
-                let verifier = match (&settings.client_ca, authorities) {
-                    (Some(path), [pem, crl @ ..]) => {
-                        let verifier = verifier(path, certificates::authorities(path, pem)?)?;
-                        Some(restrictions.restrict(verifier, crl.first().map(Vec::as_slice))?)
-                    }
-                    _ => None,
+                let (Some(path), [pem, crl @ ..]) = (&settings.client_ca, authorities) else {
+                    return client_material(identity, None, restrictions);
                 };
-                client_material(identity, verifier, restrictions)
+                let authorities =
+                    Authorities::of_file(path, pem)?.revoking(restrictions.revoked(crl.first())?);
+                let ca_not_after = authorities.next_expiry_s();
+                let callers = restrictions.restrict(Arc::new(authorities))?;
+                Ok(Material { ca_not_after, ..client_material(identity, Some(callers), restrictions)? })
             }
             (Self::SelfSignedPeer | Self::SelfSignedClient(..), []) => {
                 let now = SystemTime::now();
@@ -400,7 +425,7 @@ impl CertificateSource {
                     Self::SelfSignedClient(hosts, restrictions) => {
                         client_material(self_signed::identity(hosts, now)?, None, restrictions)
                     }
-                    _ => peer_material(self_signed::identity(&[], now)?, None, None),
+                    _ => peer_material(self_signed::identity(&[], now)?, None, None, None),
                 };
                 Ok(Material { renewal: Some((now, self_signed::LIFETIME / 2)), ..material? })
             }
@@ -417,11 +442,8 @@ fn secret_material(
     lifetime: Duration,
 ) -> Result<Material, TlsError> {
     let authorities = secrets.authorities()?;
-    let mut roots = RootCertStore::empty();
-    for authority in &authorities {
-        roots.add(authority.certificate().clone())?;
-    }
-    let roots = Arc::new(roots);
+    let roots: Vec<_> = authorities.iter().map(|authority| authority.certificate().clone()).collect();
+    let roots = Arc::new(Authorities::of(path, &roots)?);
     let made = SystemTime::now();
     let leaf = Leaf {
         dns_name: &certificate_name(member),
@@ -431,7 +453,7 @@ fn secret_material(
         lifetime,
     };
     let identity = certificates::made(authorities[0].sign(&leaf)?)?;
-    let mut material = peer_material(identity, None, Some((verifier(path, Arc::clone(&roots))?, roots)))?;
+    let mut material = peer_material(identity, None, Some(roots.clone()), Some(roots))?;
     material.administrators = Some(Arc::new(secrets.administrators()?));
     material.renewal = Some((made, lifetime / 2));
     Ok(material)
@@ -439,29 +461,22 @@ fn secret_material(
 
 fn client_material(
     identity: CertificateAndKey,
-    verifier: Option<Arc<dyn ClientCertVerifier>>,
+    callers: Option<Arc<dyn ClientCertVerifier>>,
     restrictions: &PortSettings,
 ) -> Result<Material, TlsError> {
-    let server = Arc::new(server_config(&identity, verifier, restrictions, ALPN_CLIENT)?);
-    let CertificateAndKey { not_after, names, described, .. } = identity;
-    Ok(Material { server, client: None, names, not_after, described, administrators: None, renewal: None })
+    serving_material(identity, callers, restrictions, ALPN_CLIENT)
 }
 
-/// `trust` verifies those that connect, and has the authorities of those that are dialled. Without it, nobody is verified.
+/// `callers` verifies those that connect, and `authorities` those that are dialled. Without one, that side is not verified.
 fn peer_material(
     identity: CertificateAndKey,
     dialling: Option<&CertificateAndKey>,
-    trust: Option<(Arc<dyn ClientCertVerifier>, Arc<RootCertStore>)>,
+    callers: Option<Arc<dyn ClientCertVerifier>>,
+    authorities: Option<Arc<Authorities>>,
 ) -> Result<Material, TlsError> {
-    let (verifier, authorities) = trust.unzip();
-    // Both ends are this program, so nothing older need be understood; and connections last, so that nothing is gained
-    // by resuming earlier ones, past a change of the certificates at that.
-    let newest = PortSettings { version_min: Some(TlsVersion::Tls13), ..PortSettings::default() };
-    let mut server = server_config(&identity, verifier, &newest, ALPN_PEER)?;
-    server.send_tls13_tickets = 0;
     let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
     let builder = match authorities {
-        Some(authorities) => builder.with_root_certificates(authorities),
+        Some(authorities) => builder.dangerous().with_custom_certificate_verifier(authorities),
         None => builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer::new())),
     };
     let dialling = dialling.unwrap_or(&identity);
@@ -470,34 +485,42 @@ fn peer_material(
         builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&dialling.key))));
     client.alpn_protocols = owned(ALPN_PEER);
     client.resumption = Resumption::disabled();
-    let CertificateAndKey { names, described, .. } = identity;
-    let (server, client) = (Arc::new(server), Some(Arc::new(client)));
-    Ok(Material { server, client, names, not_after, described, administrators: None, renewal: None })
+    // Both ends are this program, so nothing older need be understood.
+    let newest = PortSettings { version_min: Some(TlsVersion::Tls13), ..PortSettings::default() };
+    let serving = serving_material(identity, callers, &newest, ALPN_PEER)?;
+    Ok(Material { client: Some(Arc::new(client)), not_after, ..serving })
 }
 
-fn server_config(
-    identity: &CertificateAndKey,
-    verifier: Option<Arc<dyn ClientCertVerifier>>,
+fn serving_material(
+    identity: CertificateAndKey,
+    callers: Option<Arc<dyn ClientCertVerifier>>,
     restrictions: &PortSettings,
     alpn: &[&[u8]],
-) -> Result<ServerConfig, TlsError> {
+) -> Result<Material, TlsError> {
+    let CertificateAndKey { key, not_after, names, described } = identity;
     let (provider, versions) = restrictions.protocol();
     let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
-    let builder = match verifier {
+    let builder = match callers.clone() {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
     };
-    let shown = SingleCertAndKey::from(Arc::clone(&identity.key));
-    let mut config = builder.with_cert_resolver(Arc::new(shown));
+    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
     config.alpn_protocols = owned(alpn);
-    Ok(config)
-}
-
-/// Demands certificates of these authorities.
-fn verifier(path: &Path, authorities: Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    WebPkiClientVerifier::builder_with_provider(authorities, provider())
-        .build()
-        .map_err(|error| TlsError::Authority { path: path.to_owned(), why: error.to_string() })
+    // A resumed session shows no certificate, and yields the ticket for the next one, so it would outlive every expiry.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Material {
+        server: Arc::new(config),
+        client: None,
+        names,
+        callers,
+        own_call: None,
+        not_after,
+        ca_not_after: None,
+        described,
+        administrators: None,
+        renewal: None,
+    })
 }
 
 pub(super) fn owned(alpn: &[&[u8]]) -> Vec<Vec<u8>> {

@@ -6,9 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
+use super::authorities::Authorities;
 use super::certificates::{self, provider};
 use super::{ConnectorSettings, IdentitySettings, PeerSecrets, TlsError};
 
@@ -22,9 +24,8 @@ pub(super) struct ReloadedConfig {
 }
 
 struct Loaded {
-    authorities: Arc<RootCertStore>,
+    authorities: Arc<Authorities>,
     shown: Option<Arc<CertifiedKey>>,
-    /// Its clones share the sessions that can be resumed. A resumed session shows no certificate, so each change needs a new one.
     config: ClientConfig,
 }
 
@@ -32,7 +33,7 @@ impl ReloadedConfig {
     pub(super) fn new(settings: &ConnectorSettings) -> Result<Self, TlsError> {
         let authorities = match &settings.ca {
             Some(path) => read_authorities(path)?,
-            None => certificates::authorities_of_machine()?,
+            None => Arc::new(Authorities::of_machine()?),
         };
         let loaded = Loaded::new(authorities, read_identity(settings)?)?;
         // The program may change its directory.
@@ -92,8 +93,6 @@ impl ReloadedConfig {
         let is_identity_current = shown.is_some();
 
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        let authorities = authorities.filter(|found| found.roots != loaded.authorities.roots);
-        let shown = shown.filter(|found| loaded.shown.as_ref().is_none_or(|known| known.cert != found.cert));
         if authorities.is_some() || shown.is_some() {
             let authorities = authorities.unwrap_or_else(|| Arc::clone(&loaded.authorities));
             if let Ok(renewed) = Loaded::new(authorities, shown.or_else(|| loaded.shown.clone())) {
@@ -105,20 +104,23 @@ impl ReloadedConfig {
 }
 
 impl Loaded {
-    fn new(authorities: Arc<RootCertStore>, shown: Option<Arc<CertifiedKey>>) -> Result<Self, TlsError> {
+    fn new(authorities: Arc<Authorities>, shown: Option<Arc<CertifiedKey>>) -> Result<Self, TlsError> {
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(Arc::clone(&authorities));
-        let config = match shown.clone() {
+            .dangerous()
+            .with_custom_certificate_verifier(authorities.clone());
+        let mut config = match shown.clone() {
             Some(shown) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown))),
             None => builder.with_no_client_auth(),
         };
+        // A resumed session shows no certificate, so it would outlive the server's and its CA's.
+        config.resumption = Resumption::disabled();
         Ok(Self { authorities, shown, config })
     }
 }
 
-fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
-    certificates::authorities(path, &certificates::read(path)?)
+fn read_authorities(path: &Path) -> Result<Arc<Authorities>, TlsError> {
+    Authorities::of_file(path, &certificates::read(path)?).map(Arc::new)
 }
 
 fn read_identity(settings: &ConnectorSettings) -> Result<Option<Arc<CertifiedKey>>, TlsError> {

@@ -1,5 +1,6 @@
 //! Handshakes over loopback with certificates made here, and files that are wrong in every way.
 
+mod expiry;
 mod policy;
 mod secrets;
 
