@@ -92,6 +92,9 @@ pub struct HelloResponse {
     /// As in HelloRequest. Only if the request had one, and the sender belongs to a cluster.
     #[prost(bytes = "bytes", tag = "24")]
     pub testimony: ::prost::bytes::Bytes,
+    /// The hosts for which the certificates of the members that the sender knows may be valid. Empty without TLS.
+    #[prost(string, repeated, tag = "25")]
+    pub member_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FormRequest {

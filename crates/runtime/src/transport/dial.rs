@@ -296,14 +296,17 @@ fn dial_unix(name: &str, path: &str, settings: &TransportSettings) -> Dial {
                 _ => error,
             });
             let socket = as_stream(socket?)?;
-            // As in etcd, a socket that is named `host:port` needs a certificate for that host.
-            let named = path.rsplit('/').next().filter(|name| name.contains(':')).unwrap_or("localhost");
             match tls {
-                Some(tls) => tls.connect(&member, named, socket).await,
+                Some(tls) => tls.connect(&member, socket_name(&path), socket).await,
                 None => Ok(Wire::Plain(socket)),
             }
         })
     })
+}
+
+/// As in etcd, a Unix socket that is named `host:port` needs a certificate for that host.
+pub(super) fn socket_name(path: &str) -> &str {
+    path.rsplit('/').next().filter(|name| name.contains(':')).unwrap_or("localhost")
 }
 
 /// Connects to one socket, and under TLS does the handshake with the member that is to be there.

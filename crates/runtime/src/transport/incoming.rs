@@ -21,8 +21,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
 use super::arrivals::Arrivals;
+use super::service::PeerService;
 use crate::listener::PortListener;
-use crate::tls::{Acceptor, ConnectionSlot, Idle, PeerCertificate, PeerTls, Slots, Wire};
+use crate::tls::internal::count_refusal;
+use crate::tls::{ConnectionSlot, Idle, PeerCertificate, PeerTls, Slots, Wire};
 
 /// Connections at one time that have not shown a member yet, those in their handshake included.
 const UNPROVEN_MAX: usize = 32;
@@ -193,29 +195,20 @@ impl AsyncWrite for Guarded {
     }
 }
 
-/// What `listener` accepts, at most `connections_max` at one time. Ends when it is dropped.
-pub(super) fn incoming(
-    listener: PortListener,
-    tls: Option<&PeerTls>,
-    connections_max: u32,
-) -> IncomingConnections {
+/// What `listener` accepts and `service` admits. Ends when it is dropped.
+pub(super) fn incoming(listener: PortListener, service: PeerService) -> IncomingConnections {
     let (ready, incoming) = mpsc::channel(1);
-    tokio::spawn(accept_all(
-        listener,
-        tls.map(|tls| tls.acceptor().clone()),
-        Slots::new(connections_max),
-        ready,
-    ));
+    tokio::spawn(accept_all(listener, service, ready));
     ReceiverStream::new(incoming).map(Ok).boxed()
 }
 
 /// Does handshakes side by side: a slow one holds up nobody. Until nobody takes the results any more.
-async fn accept_all(
-    listener: PortListener,
-    acceptor: Option<Acceptor>,
-    slots: Slots,
-    ready: mpsc::Sender<Guarded>,
-) {
+async fn accept_all(listener: PortListener, service: PeerService, ready: mpsc::Sender<Guarded>) {
+    let slots = Slots::new(service.0.neighbours.settings.connections_max);
+    let bound = match &listener {
+        PortListener::Tcp(tcp) => tcp.local_addr().ok(),
+        PortListener::Unix(_) => None,
+    };
     let mut backoff = Backoff::LOCAL;
     let mut warned: Option<Instant> = None;
     let unproven = Arc::new(Unproven::default());
@@ -233,14 +226,8 @@ async fn accept_all(
                 backoff.reset();
                 let connection = PeerConnection { from: Some(from), ..PeerConnection::default() };
                 let evicted = unproven.enter(connection.clone());
-                tokio::spawn(prepare(
-                    tcp,
-                    from,
-                    acceptor.clone(),
-                    (connection, slot),
-                    evicted,
-                    ready.clone(),
-                ));
+                let opening = open(tcp, from, bound, service.clone());
+                tokio::spawn(prepare(opening, (connection, slot), evicted, ready.clone()));
             }
             Err(error) => {
                 if warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
@@ -253,31 +240,49 @@ async fn accept_all(
     }
 }
 
-/// From a TCP connection to one that is ready for HTTP/2.
-async fn prepare(
+/// Does the handshake, if the port has TLS, and checks the caller. Logs why it returns `None`.
+async fn open(
     tcp: TcpStream,
     from: SocketAddr,
-    acceptor: Option<Acceptor>,
+    bound: Option<SocketAddr>,
+    service: PeerService,
+) -> Option<Wire> {
+    // Messages are small; waiting for more of them would only delay them.
+    let _ = tcp.set_nodelay(true);
+    let acceptor = service.0.neighbours.settings.tls.as_ref().map(PeerTls::acceptor);
+    let wire = match acceptor {
+        None => Wire::Plain(tcp),
+        Some(acceptor) => acceptor.accept(tcp, from).await?,
+    };
+    let Err(stranger) = service.check_caller(&wire, from, bound).await else { return Some(wire) };
+    if let Some(acceptor) = acceptor {
+        count_refusal(acceptor);
+    }
+    let text = format!("refused a connection: {stranger}");
+    if service.0.refusals.allows(&text) {
+        tracing::warn!(port = "peer", %from, "{text}");
+    }
+    None
+}
+
+/// From a TCP connection to one that is ready for HTTP/2.
+async fn prepare(
+    opening: impl Future<Output = Option<Wire>>,
     (mut connection, slot): (PeerConnection, ConnectionSlot),
     mut evicted: oneshot::Receiver<()>,
     ready: mpsc::Sender<Guarded>,
 ) {
-    // Messages are small; waiting for more of them would only delay them.
-    let _ = tcp.set_nodelay(true);
-    let wire = match acceptor {
-        None => Wire::Plain(tcp),
-        Some(acceptor) => {
-            let accepted = tokio::select! {
-                accepted = acceptor.accept(tcp, from) => accepted,
-                _ = &mut evicted => None,
-                () = slot.must_close() => None,
-            };
-            let Some(wire) = accepted else { return };
-            // Only holders of the authority's certificates come so far.
-            connection.prove();
-            wire
-        }
+    let opened = tokio::select! {
+        biased;
+        opened = opening => opened,
+        _ = &mut evicted => None,
+        () = slot.must_close() => None,
     };
+    let Some(wire) = opened else { return };
+    if matches!(wire, Wire::Tls(_)) {
+        // Only holders of a member's certificate come so far.
+        connection.prove();
+    }
     connection.certificate = wire.certificate();
     let limit = Limit { evicted: Some(evicted), deadline: Box::pin(sleep(UNPROVEN_TIME)) };
     let (moved, must_close) = (Arc::new(LastArrival::new()), Box::pin(slot.must_close()));

@@ -9,6 +9,7 @@
 //! again at each dial.
 
 mod administration;
+mod admission;
 mod arrivals;
 mod bootstrap;
 mod codec;
@@ -39,11 +40,13 @@ mod settings;
 mod snapshot_convert;
 mod snapshot_sender;
 mod snapshot_service;
+mod socket_owner;
 mod tcp_socket;
 mod traffic;
 mod witness;
 
 pub use administration::Asker;
+pub use admission::AdmissionSettings;
 pub use bootstrap::{
     BootstrapError, BootstrapStore, StoreError, Surroundings, SurroundingsFuture, bootstrap,
 };

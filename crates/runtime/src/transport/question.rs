@@ -123,6 +123,11 @@ impl Question {
     }
 
     async fn ask(&self, name: &str, attempt: usize) -> Result<HelloAnswer, DialError> {
+        HelloAnswer::try_from(self.hello(name, attempt).await?).map_err(|_| DialError::Incomplete)
+    }
+
+    /// Returns the response of the member `name` as it came.
+    pub(super) async fn hello(&self, name: &str, attempt: usize) -> Result<proto::HelloResponse, DialError> {
         let Self { local, forming, about, resolver, settings } = self;
         let (mut client, address) = dial::connect(name, resolver, attempt, settings).await?;
         let route = proto::Route::new(ClusterId(0), local.node_id, NodeId(0));
@@ -134,11 +139,10 @@ impl Question {
             about_name: about.1.clone(),
             ..proto::HelloRequest::default()
         };
-        let answer = match dial::ask(&address, settings, client.hello(question)).await {
+        match dial::ask(&address, settings, client.hello(question)).await {
             // It has taken the connection.
-            Err(DialError::Timeout(address)) => return Err(DialError::Unanswered(address)),
-            answer => answer?,
-        };
-        HelloAnswer::try_from(answer).map_err(|_| DialError::Incomplete)
+            Err(DialError::Timeout(address)) => Err(DialError::Unanswered(address)),
+            response => response,
+        }
     }
 }

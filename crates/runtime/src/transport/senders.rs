@@ -39,7 +39,7 @@ pub struct Neighbours {
 pub(super) struct Vouched {
     names: Mutex<BTreeMap<NodeId, String>>,
     /// One for each that may be asked about now.
-    questions: Semaphore,
+    pub(super) questions: Semaphore,
 }
 
 impl Default for Vouched {

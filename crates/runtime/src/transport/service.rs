@@ -76,7 +76,7 @@ pub(super) struct PeerServiceState {
     replica: watch::Sender<Option<ReplicaPort>>,
     reason: watch::Sender<String>,
     pub(super) stopping: watch::Sender<bool>,
-    refusals: LogLimit,
+    pub(super) refusals: LogLimit,
 }
 
 impl PeerService {
@@ -344,7 +344,10 @@ impl peer_server::Peer for PeerService {
         let knows_about = self.knows_about(NodeId(request.about), &request.about_name, bootstrap.standing());
         let administrator = self.administrator();
         let removed_asker = administrator.as_ref().and_then(|known| known.removed_by(from));
+        let mut members = self.configured_members();
+        members.extend(answer.listed.iter().cloned());
         Ok(Response::new(proto::HelloResponse {
+            member_hosts: self.hosts_of(&members),
             sender: Some(
                 self.0.directory.with_own_urls(dial::introduction(&self.0.local, self.understood())),
             ),
@@ -589,7 +592,7 @@ async fn run_port(listener: PortListener, service: PeerService) -> Result<(), to
     let peer = peer_server::PeerServer::new(service.clone())
         .max_decoding_message_size(GRPC_BYTES_MAX)
         .max_encoding_message_size(GRPC_BYTES_MAX);
-    let incoming = incoming(listener, settings.tls.as_ref(), settings.connections_max);
+    let incoming = incoming(listener, service.clone());
     let stopped = async || {
         // The sender lives as long as the service, which this function holds.
         let _ = service.0.stopping.subscribe().wait_for(|stopping| *stopping).await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::AdmissionSettings;
 use crate::raft::FEATURE_LEVEL;
 use crate::tls::PeerTls;
 use crate::types::FeatureLevel;
@@ -35,6 +36,8 @@ pub struct TransportSettings {
     pub feature_level: FeatureLevel,
     /// What connections run under, dialling and dialled; `None`: plain text.
     pub tls: Option<PeerTls>,
+    /// Whose connections the peer port takes.
+    pub admission: AdmissionSettings,
 }
 
 impl Default for TransportSettings {
@@ -53,6 +56,7 @@ impl Default for TransportSettings {
             connections_max: 1_024,
             feature_level: FEATURE_LEVEL,
             tls: None,
+            admission: AdmissionSettings::default(),
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::types::{Address, Name};
 /// Further listeners, and restrictions of TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
 pub struct PortOptions {
     /// Further places at which clients are served.
     pub listeners: Vec<ClientListener>,
@@ -22,6 +23,8 @@ pub struct PortOptions {
     pub self_signs_for_clients: bool,
     /// Without other TLS, members encrypt their connections and do not authenticate each other.
     pub self_signs_for_peers: bool,
+    /// `--insecure-peers` was given, and is not just the default of `kuberaft etcd`: no caller without a certificate is checked.
+    pub has_open_peer_port: bool,
 }
 
 /// A further place at which clients are served.

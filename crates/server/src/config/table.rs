@@ -464,10 +464,9 @@ settings! {
     PeerTlsCa("peer-tls-ca") =>
         path("FILE", |s, v| s.tls.peer.ca = Some(v)).also_for_recover("KUBERAFT_PEER_TLS_CA").under(TLS),
 
-    /// DNS name that every connecting peer's certificate must be valid for [default: accept any certificate
-    /// from the CA]
+    /// DNS name that every connecting peer's certificate must be valid for [default: the host of any member]
     ///
-    /// Use this if the CA also issues certificates to others.
+    /// Choose a name that only the members' certificates have.
     PeerTlsAllowedName("peer-tls-allowed-name") =>
         text("NAME", |s, v| s.tls.peer.allowed_name = Some(v))
             .also_for_recover("KUBERAFT_PEER_TLS_ALLOWED_NAME").under(TLS),
@@ -479,9 +478,13 @@ settings! {
 
     /// Allow peer traffic without TLS on an address that other machines can reach (true or false)
     ///
-    /// Anyone who can connect to --peer-addr can then change or delete all data.
+    /// Anyone who can connect to --peer-addr can then change or delete all data. On loopback, it admits
+    /// the processes of other users.
     InsecurePeers("insecure-peers") =>
-        boolean(|s, v| s.allows_insecure_peers = v).default("false").under(TLS),
+        boolean(|s, v| {
+            s.allows_insecure_peers = v;
+            s.node.ports.has_open_peer_port = v;
+        }).default("false").under(TLS),
 
     /// Lifetime of certificates derived from the peer secret; they are renewed at half of it
     PeerCertificateLifetime("peer-certificate-lifetime") =>

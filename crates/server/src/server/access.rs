@@ -1,4 +1,4 @@
-//! Starts the audit log, and keeps the keys of the service accounts' issuer current.
+//! Starts the audit log, keeps the keys of the service accounts' issuer current, and tells the peer port whom to admit.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -11,11 +11,14 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::kubernetes::write_private;
-use crate::config::AccessSettings;
+use super::listening::Listening;
+use crate::config::{AccessSettings, Admit};
 use crate::credentials::{IssuerKeys, IssuerSettings, ReviewToken, ServiceAccounts};
 use crate::k8s::Kube;
 use crate::metrics::Metrics;
 use crate::service::AuditLog;
+use crate::service::internal::parts;
+use crate::transport::AdmissionSettings;
 
 /// The keys are read again after this time, so that a withdrawn key stops counting.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
@@ -23,6 +26,19 @@ const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 const REFRESH_PAUSE: Duration = Duration::from_secs(1);
 /// The name of the copy next to the data directory, with which a member starts while the API server is away.
 pub(super) const KEYS_COPY: &str = "service-account-keys";
+
+pub(super) fn peer_admission(node: &Listening) -> AdmissionSettings {
+    let is_required = node.config.access.auth.is_required;
+    // The service holds the transport, so a strong reference would keep both alive after a restart in this process.
+    let service = Arc::downgrade(&node.service);
+    let is_enabled = move || service.upgrade().is_some_and(|service| parts(&service).local.is_auth_enabled());
+    AdmissionSettings {
+        client_port: node.tls.client.clone(),
+        admits_anyone: node.config.admit == Admit::Anyone,
+        user_id: (!node.config.ports.has_open_peer_port).then(|| rustix::process::geteuid().as_raw()),
+        has_authentication: Some(Arc::new(move || is_required || is_enabled())),
+    }
+}
 
 pub(super) fn audit_log(settings: &AccessSettings, metrics: &Metrics) -> io::Result<AuditLog> {
     let Some(path) = settings.audit_log.clone() else { return Ok(AuditLog::default()) };

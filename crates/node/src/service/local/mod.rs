@@ -95,7 +95,8 @@ impl LocalReplica {
     }
 
     /// Whether requests need a user, as far as this node has applied.
-    pub(crate) fn is_auth_enabled(&self) -> bool {
+    #[must_use]
+    pub fn is_auth_enabled(&self) -> bool {
         self.handle().is_ok_and(|replica| replica.access().access().is_enabled())
     }
 }

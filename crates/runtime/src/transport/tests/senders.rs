@@ -236,3 +236,17 @@ async fn strangers_that_hold_connections_keep_no_member_out() {
     let _ = held[0].read_to_end(&mut greeting).await;
     assert!(greeting.len() < 1000, "nothing but the greeting of HTTP/2");
 }
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn without_certificates_only_a_process_of_the_same_user_connects_on_loopback() {
+    let own = rustix::process::geteuid().as_raw();
+    for (user_id, is_admitted) in [(own, true), (own + 1, false)] {
+        let admission = AdmissionSettings { user_id: Some(user_id), ..AdmissionSettings::default() };
+        let settings = TransportSettings { admission, ..settings() };
+        let a = start_under(&Addresses::default(), "a", 1, member_of(X), settings).await;
+        let mut caller = TcpStream::connect(&a.port).await.unwrap();
+        // An HTTP/2 server begins by sending its settings.
+        assert_eq!(caller.read_u8().await.is_ok(), is_admitted);
+    }
+}
