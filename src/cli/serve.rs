@@ -23,6 +23,7 @@ pub(super) struct Notices {
 
 /// Runs a node with the flags of `serve`.
 pub(super) fn serve(flags: &Flags, own_arena: Option<fn()>) -> Result<(), CliError> {
+    variables::refuse_root_password(&std::env::vars_os().collect::<Vec<_>>())?;
     let settings = load_settings(flags, |name| std::env::var_os(name)).inspect_err(|_| {
         // A misspelt variable may be the cause.
         for warning in unknown_variables() {

@@ -1,13 +1,40 @@
-//! Warnings about environment variables that look like settings and are none.
+//! Environment variables that look like settings and are none.
+//!
+//! One that is almost certainly meant as a setting stops the program, because it may be the one that asks for encryption or
+//! authentication. Any other gets a warning at most: scripts and Kubernetes have variables of their own with these prefixes.
 
 use std::ffi::OsString;
 
 use clap::Command;
 use kuberaft_server::internal::Setting;
 
+use super::CliError;
+use crate::input::internal::typos_between;
 use crate::input::{is_service_link, nearest};
 
 const PREFIX: &str = "KUBERAFT_";
+
+/// A name that differs from a known one by at most this many letters is a misspelling of it.
+pub(super) const TYPOS_MAX: usize = 2;
+/// Up to this length after the prefix, only one letter may differ: two turn `NAME` into `HOME`, and `JOIN` into `BIN`.
+const SHORT_NAME_BYTES: usize = 5;
+
+/// Variables with one of these words protect something. Many images also read such a one from the file that `NAME_FILE` names.
+const PROTECTIVE_WORDS: [&str; 7] = ["AUTH", "CERT", "CONFIG", "ENCRYPTION", "PASSWORD", "SECRET", "TLS"];
+/// Variables with one of these words name a file with a secret, which users may expect to give directly instead.
+const SECRET_WORDS: [&str; 3] = ["ENCRYPTION", "PASSWORD", "SECRET"];
+
+/// Bitnami's image enables authentication by the first two, and its users may guess the others.
+const ROOT_PASSWORDS: [&str; 4] = [
+    "ETCD_ROOT_PASSWORD",
+    "ETCD_ROOT_PASSWORD_FILE",
+    "KUBERAFT_ROOT_PASSWORD",
+    "KUBERAFT_ROOT_PASSWORD_FILE",
+];
+
+/// What to do instead of giving a node the root password.
+pub(super) const ENABLE_AUTHENTICATION: &str = "Remove the variable. Set KUBERAFT_AUTH_REQUIRED=true, so that no key is served \
+    without authentication; then add the user root and run `kuberaft auth enable`, unless the cluster has it (see docs/access.md)";
 
 /// The variables of this process, as names and values.
 pub(super) type Environment = [(OsString, OsString)];
@@ -21,25 +48,73 @@ pub(super) struct UnknownVariable {
 impl UnknownVariable {
     /// Never shows the value, which may be a password.
     pub(super) fn warning(&self) -> String {
-        // Bitnami's image enables authentication by this variable, so its users believe that they are protected.
-        if self.name == "ETCD_ROOT_PASSWORD" {
-            return "ETCD_ROOT_PASSWORD has no effect outside Bitnami's image: the cluster is open to every client \
-                    unless authentication has been enabled; see docs/access.md"
-                .to_owned();
-        }
         let hint = self.nearest.as_ref().map_or_else(String::new, |name| format!("; did you mean {name}?"));
         format!("the environment variable {} is unknown and has no effect{hint}", self.name)
     }
 }
 
+/// Returns the names of the variables that have a value, except those that Kubernetes sets for a Service.
+fn names_in(environment: &Environment) -> impl Iterator<Item = &str> {
+    environment.iter().filter_map(|(name, value)| {
+        name.to_str().filter(|name| !value.is_empty() && !is_service_link(name, &value.to_string_lossy()))
+    })
+}
+
+/// Returns the variable among `known` that `name` is a misspelling of. The mistake may be in the prefix.
+fn intended<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
+    if known.iter().any(|known| known == name) {
+        return None;
+    }
+    let has_word = |words: &[&str]| name.split('_').any(|word| words.contains(&word));
+    let is_other_form = |known: &str| {
+        (name.strip_suffix("_FILE") == Some(known) && has_word(&PROTECTIVE_WORDS))
+            || (known.strip_suffix("_FILE") == Some(name) && has_word(&SECRET_WORDS))
+    };
+    let close = known.iter().filter_map(|known| {
+        let is_short = known.split_once('_').is_some_and(|(_, setting)| setting.len() <= SHORT_NAME_BYTES);
+        let typos_max = if is_short { 1 } else { TYPOS_MAX };
+        let typos = typos_between(name, known);
+        (typos <= typos_max || is_other_form(known)).then_some((typos, known.as_str()))
+    });
+    close.min().map(|(_, known)| known)
+}
+
+/// Refuses every variable that is a misspelling of one that is `known`.
+pub(super) fn refuse_misspelt(environment: &Environment, known: &[String]) -> Result<(), CliError> {
+    // Names in lower case belong to shell scripts, which export `kuberaft_endpoints` or `etcd_name` for themselves.
+    let names =
+        names_in(environment).filter(|name| name.starts_with(|first: char| first.is_ascii_uppercase()));
+    let refusals: Vec<String> = names
+        .filter_map(|name| {
+            let known = intended(name, known)?;
+            Some(format!(
+                "the environment variable {name} is unknown; did you mean {known}? Rename or unset it"
+            ))
+        })
+        .collect();
+    if refusals.is_empty() { Ok(()) } else { Err(CliError::Usage(refusals.join("\n       "))) }
+}
+
+/// Refuses a misspelt variable of any command: `dev` and `chaos` pass theirs on to nodes, and a pod has those of clients.
+pub(super) fn check(cli: &Command, environment: &Environment) -> Result<(), CliError> {
+    refuse_misspelt(environment, &[of_settings(), of_commands(cli)].concat())
+}
+
+/// Refuses to run a node whose operator believes that a variable has closed it.
+pub(super) fn refuse_root_password(environment: &Environment) -> Result<(), CliError> {
+    let is_password =
+        |name: &&str| ROOT_PASSWORDS.iter().any(|known| typos_between(name, known) <= TYPOS_MAX);
+    let Some(name) = names_in(environment).find(is_password) else { return Ok(()) };
+    Err(CliError::Usage(format!(
+        "{name} is not supported: it would leave a new cluster open to every client. {ENABLE_AUTHENTICATION}"
+    )))
+}
+
 /// Returns the variables that begin with `prefix`, have a value, and are not `known`.
 pub(super) fn unknown(environment: &Environment, prefix: &str, known: &[String]) -> Vec<UnknownVariable> {
-    let unknown = environment.iter().filter_map(|(name, value)| {
-        let name = name.to_str().filter(|name| !known.iter().any(|known| known == name))?;
+    let unknown = names_in(environment).filter(|name| !known.iter().any(|known| known == name));
+    let unknown = unknown.filter_map(|name| {
         let setting = name.strip_prefix(prefix)?;
-        if value.is_empty() || is_service_link(name, &value.to_string_lossy()) {
-            return None;
-        }
         // The common prefix would make all names look alike.
         let nearest = nearest(setting, known.iter().filter_map(|known| known.strip_prefix(prefix)));
         Some(UnknownVariable {
@@ -57,7 +132,7 @@ pub(super) fn warnings_for_node(cli: &Command, environment: &Environment) -> Vec
     unknown(environment, PREFIX, &known).iter().map(UnknownVariable::warning).collect()
 }
 
-/// Returns a warning for each misspelt variable of a client command. Scripts have variables of their own with this prefix,
+/// Returns a warning for each variable that resembles one of a client command. Scripts have variables of their own with this prefix,
 /// so a name that resembles none is passed over.
 pub(super) fn warnings_for_command(cli: &Command, environment: &Environment) -> Vec<String> {
     let own = of_commands(cli);
@@ -84,6 +159,56 @@ mod tests {
 
     use super::super::Cli;
     use super::*;
+
+    fn with(name: &str) -> [(OsString, OsString); 1] {
+        [(name.into(), "hush".into())]
+    }
+
+    #[test]
+    fn a_variable_that_is_a_letter_or_two_from_a_known_one_is_refused() {
+        let cli = Cli::command();
+        for (name, known) in [
+            ("KUBERAFT_AUTH_REQUIRE", "KUBERAFT_AUTH_REQUIRED"),
+            ("KUBERAFT_ENCRYPTON_KEYFILE", "KUBERAFT_ENCRYPTION_KEY_FILE"),
+            ("KUBERFAT_ENCRYPTION_KEY_FILE", "KUBERAFT_ENCRYPTION_KEY_FILE"),
+            ("KUBERAFT_encryption_key_file", "KUBERAFT_ENCRYPTION_KEY_FILE"),
+            ("KUBERAFT_ENCRYPTION_KEY", "KUBERAFT_ENCRYPTION_KEY_FILE"),
+            ("KUBERAFT_PEER_SECRET", "KUBERAFT_PEER_SECRET_FILE"),
+            ("KUBERAFT_CLIENT_TLS_CLIENT_CA_FILE", "KUBERAFT_CLIENT_TLS_CLIENT_CA"),
+            ("KUBERAFT_USR", "KUBERAFT_USER"),
+        ] {
+            let refusal = check(&cli, &with(name)).unwrap_err().to_string();
+            assert!(refusal.contains(&format!("{name} is unknown; did you mean {known}?")), "{refusal}");
+            assert!(!refusal.contains("hush"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn the_variables_of_kubernetes_and_of_scripts_stop_nothing() {
+        let cli = Cli::command();
+        let of_services = [
+            "SERVICE_HOST",
+            "SERVICE_PORT",
+            "PEER_SERVICE_PORT_PEER",
+            "PEER_PORT_7000_TCP_ADDR",
+            "PEER_PORT",
+        ];
+        let of_scripts = ["RELEASED", "E2E_IMAGE", "BIN", "HOME", "VERSION", "IMAGE", "OUTPUT_FILE", "PORT"];
+        for name in of_services.into_iter().chain(of_scripts) {
+            check(&cli, &with(&format!("KUBERAFT_{name}"))).unwrap();
+        }
+        check(&cli, &with("kuberaft_endpoints")).unwrap();
+        check(&cli, &[("KUBERAFT_AUTH_REQUIRE".into(), OsString::new())]).unwrap();
+    }
+
+    #[test]
+    fn a_root_password_that_would_be_ignored_is_refused_with_the_way_to_set_one() {
+        for name in ROOT_PASSWORDS.into_iter().chain(["ETCD_ROOT_PASWORD"]) {
+            let refusal = refuse_root_password(&with(name)).unwrap_err().to_string();
+            assert!(refusal.contains("auth enable") && !refusal.contains("hush"), "{refusal}");
+        }
+        refuse_root_password(&with("ETCDCTL_PASSWORD")).unwrap();
+    }
 
     #[test]
     fn a_misspelt_variable_is_named_with_the_nearest_one() {

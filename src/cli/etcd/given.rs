@@ -8,14 +8,18 @@ use std::path::Path;
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
 
 use super::config_file;
-use super::table::{EtcdFlag, FLAGS, Support};
+use super::table::{EtcdFlag, FLAGS, PROTECTIONS, Support};
 use crate::cli::CliError;
 use crate::cli::serve::Notices;
-use crate::cli::variables::{self, Environment, UnknownVariable};
+use crate::cli::variables::{self, ENABLE_AUTHENTICATION, Environment, TYPOS_MAX, UnknownVariable};
 use crate::input;
+use crate::input::internal::typos_between;
 
 /// Images of etcd set these, and they are not flags.
 const OTHER_VARIABLES: [&str; 2] = ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH"];
+
+/// The sections of the configuration file that hold the settings of TLS.
+const TLS_SECTIONS: [&str; 2] = ["client-transport-security", "peer-transport-security"];
 
 /// The value of a flag.
 pub(super) struct GivenValue {
@@ -64,17 +68,17 @@ impl EtcdFlag {
         names.map(|name| format!("ETCD_{}", name.replace('-', "_").to_ascii_uppercase()))
     }
 
-    /// The last value on the command line wins, but lists of URLs add up.
+    /// As in etcd, the last value on the command line wins, also for lists. Only feature gates add up.
     fn on_command_line(&self, matches: &ArgMatches) -> Option<GivenValue> {
         let values: Vec<&OsStr> = matches.get_many::<OsString>(self.name)?.map(OsString::as_os_str).collect();
-        let is_list = matches!(self.support, Support::Applied(value_name, _) if value_name.ends_with(",…"));
-        let value = if is_list { values.join(OsStr::new(",")) } else { values.last()?.into() };
+        let value =
+            if self.name == "feature-gates" { values.join(OsStr::new(",")) } else { values.last()?.into() };
         Some(GivenValue { origin: format!("--{}", self.name), value })
     }
 }
 
 impl GivenFlags {
-    /// Collects the values; a flag wins over its variable.
+    /// Collects the values. As in etcd, a configuration file takes the place of all flags and variables.
     ///
     /// # Errors
     /// Names every flag that is refused, so that one start shows them all.
@@ -83,7 +87,12 @@ impl GivenFlags {
         environment: &Environment,
         notices: &mut Notices,
     ) -> Result<Self, CliError> {
+        let known: Vec<_> = FLAGS.iter().flat_map(EtcdFlag::variables).collect();
+        variables::refuse_root_password(environment)?;
+        variables::refuse_misspelt(environment, &known)?;
+        refuse_bitnami_switch(environment)?;
         let mut given = Self(BTreeMap::new());
+        let mut conflicts = Vec::new();
         for flag in FLAGS {
             let variables = flag.variables().filter_map(|origin| {
                 let (_, value) =
@@ -92,26 +101,41 @@ impl GivenFlags {
             });
             let mut values = flag.on_command_line(matches).into_iter().chain(variables);
             let Some(first) = values.next() else { continue };
-            for other in values.filter(|other| other.value != first.value) {
-                notices
-                    .warnings
-                    .push(format!("{} has no effect: {} overrides it", other.origin, first.origin));
-            }
+            conflicts.extend(values.filter(|other| other.value != first.value).map(|other| {
+                format!("{} and {} have different values: remove one of them", first.origin, other.origin)
+            }));
             given.insert(flag, first)?;
         }
         if let Some(file) = given.0.remove("config-file") {
-            // As in etcd, the file takes the place of all flags and variables.
-            let overridden = std::mem::take(&mut given.0).into_values();
-            notices.warnings.extend(
-                overridden
-                    .map(|value| format!("{} has no effect: {} overrides it", value.origin, file.origin)),
-            );
+            let overridden = Self(std::mem::take(&mut given.0));
             given.read_file(file.value.as_ref(), notices)?;
+            given.check_overridden(overridden, &file, notices)?;
+        } else if !conflicts.is_empty() {
+            // etcd does not start either, and the one that would lose may be the stricter one.
+            return Err(CliError::Usage(conflicts.join("\n       ")));
         }
-        let known = FLAGS.iter().flat_map(EtcdFlag::variables).chain(OTHER_VARIABLES.map(str::to_owned));
-        let unknown = variables::unknown(environment, "ETCD_", &known.collect::<Vec<_>>());
+        let known = [known, OTHER_VARIABLES.map(str::to_owned).to_vec()].concat();
+        let unknown = variables::unknown(environment, "ETCD_", &known);
         notices.warnings.extend(unknown.iter().map(UnknownVariable::warning));
         given.check(notices).map(|()| given)
+    }
+
+    /// Refuses a flag or variable that asks for a protection which the configuration file, now read into `self`, lacks.
+    fn check_overridden(
+        &self,
+        overridden: Self,
+        file: &GivenValue,
+        notices: &mut Notices,
+    ) -> Result<(), CliError> {
+        for (name, given) in overridden.0 {
+            let is_lost = given.value != "false" && !self.is(name, &given.text());
+            let what = format!("{} has no effect: {} overrides it", given.origin, file.origin);
+            if is_lost && PROTECTIONS.contains(&name) {
+                return Err(CliError::Usage(format!("{what}. Move the setting into the file, or remove it")));
+            }
+            notices.warnings.push(what);
+        }
+        Ok(())
     }
 
     fn insert(&mut self, flag: &EtcdFlag, mut given: GivenValue) -> Result<(), CliError> {
@@ -135,6 +159,12 @@ impl GivenFlags {
                 if name == "client-cert-allowed-cn" {
                     return Err(CliError::Usage(format!(
                         "{} is not supported: use `allowed-hostname`",
+                        given.origin
+                    )));
+                }
+                if let Some(meant) = intended_protection(&name) {
+                    return Err(CliError::Usage(format!(
+                        "{} is unknown; did you mean `{meant}`? Correct or remove it",
                         given.origin
                     )));
                 }
@@ -187,6 +217,30 @@ impl GivenFlags {
     pub(super) fn is(&self, name: &str, value: &str) -> bool {
         self.get(name).is_some_and(|given| given.text() == value)
     }
+}
+
+/// Returns the protection that an unknown key of the configuration file is meant as. In an unknown section, `name` is
+/// `section.key`.
+fn intended_protection(name: &str) -> Option<&'static str> {
+    let written = name.replace('_', "-");
+    let (word, candidates) = match written.split_once('.') {
+        Some((section, _)) => (section, &TLS_SECTIONS[..]),
+        None => (written.as_str(), PROTECTIONS),
+    };
+    let close = candidates.iter().map(|known| (typos_between(word, known), *known));
+    close.filter(|(typos, _)| *typos <= TYPOS_MAX).min().map(|(_, known)| known)
+}
+
+/// With `ALLOW_NONE_AUTHENTICATION=no`, Bitnami's image runs only with authentication.
+fn refuse_bitnami_switch(environment: &Environment) -> Result<(), CliError> {
+    let demands_authentication = environment.iter().any(|(name, value)| {
+        name == "ALLOW_NONE_AUTHENTICATION"
+            && ["no", "false", "0"].iter().any(|off| value.eq_ignore_ascii_case(off))
+    });
+    if !demands_authentication {
+        return Ok(());
+    }
+    Err(CliError::Usage(format!("ALLOW_NONE_AUTHENTICATION=no is not supported. {ENABLE_AUTHENTICATION}")))
 }
 
 /// Parses a boolean as Go does.

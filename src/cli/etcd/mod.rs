@@ -17,6 +17,7 @@ use kuberaft_server::internal::{NodeSettings, Program};
 use super::serve::{self, Notices};
 use super::variables::Environment;
 use super::{CliError, invocation, print};
+use crate::api::http::AllowedHost;
 use crate::membership::InitialMember;
 use crate::recovery::{PeerSources, Presence, RecoveryTarget, RefoundError, survey_with};
 use crate::server::ListenPlace;
@@ -188,9 +189,21 @@ impl EtcdFlags {
             let found = environment.iter().find(|(name, value)| name == wanted && !value.is_empty());
             found.map(|(_, value)| value.clone())
         };
+        if variable("KUBERAFT_DATA_DIR").is_some() && given.get("data-dir").is_none() {
+            // The data would go to the working directory, and not to the volume that was meant.
+            return Err(CliError::Usage(
+                "KUBERAFT_DATA_DIR does not apply to etcd's flags: set --data-dir or ETCD_DATA_DIR. Existing data is in \
+                 <name>.etcd in the working directory"
+                    .into(),
+            ));
+        }
         let Translation { builder, wants_peer_tls, warnings, .. } = Translation::new(&given, &variable)?;
         notices.warnings.extend(warnings);
-        let config = builder.build(variable).map_err(|error| spelling::rejected(&error))?;
+        let mut config = builder.build(variable).map_err(|error| spelling::rejected(&error))?;
+        // etcd's default comes last, because the hosts of all sources add up.
+        if config.clients.allowed_hosts.is_empty() {
+            config.clients.allowed_hosts.push(AllowedHost::Any);
+        }
         // The variables of `serve` can turn on TLS among members, too.
         if let (Some(wanted_by), None) = (wants_peer_tls, &config.tls.peer) {
             return Err(CliError::Usage(format!(
@@ -213,6 +226,12 @@ impl EtcdFlags {
             .chain([&config.peer_addr])
             .find(|address| !matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1"));
         if let (Some(exposed), false) = (exposed, is_mutual) {
+            if config.access.auth.is_required && !config.ports.has_open_peer_port {
+                return Err(CliError::Usage(format!(
+                    "authentication is required, but anyone who can connect to {exposed} could bypass it: set \
+                     KUBERAFT_PEER_SECRET_FILE on all members, or KUBERAFT_INSECURE_PEERS=true if nobody else can connect"
+                )));
+            }
             notices.warnings.push(format!(
                 "members do not authenticate each other: anyone who can connect to {exposed} can change or delete \
                  all data"

@@ -155,9 +155,13 @@ impl Translation<'_> {
             ));
         }
         self.builder.node.ports.self_signs_for_clients = has_tls && !has_files;
-        if self_signs && !self.builder.node.ports.self_signs_for_clients {
-            self.warnings
-                .push("--auto-tls has no effect: --cert-file is set, or no URL uses https://".into());
+        if self_signs && !has_tls {
+            return Err(usage(
+                "--auto-tls would encrypt nothing: use https:// in --listen-client-urls, or remove it",
+            ));
+        }
+        if self_signs && has_files {
+            self.warnings.push("--auto-tls has no effect: --cert-file is set".into());
         }
         self.listen_for_clients(urls, has_tls);
         let told = self.urls("advertise-client-urls")?;
@@ -196,10 +200,12 @@ impl Translation<'_> {
         self.advertise_to_peers(if told.is_empty() && !has_tcp { &listening } else { &told })?;
         let self_signs = self.given.is("peer-auto-tls", "true");
         self.builder.node.ports.self_signs_for_peers = is_tls && self_signs;
-        if self_signs && (!is_tls || self.given.get("peer-cert-file").is_some()) {
-            self.warnings.push(
-                "--peer-auto-tls has no effect: --peer-cert-file is set, or no URL uses https://".into(),
-            );
+        if self_signs && self.given.get("peer-cert-file").is_some() {
+            self.warnings.push("--peer-auto-tls has no effect: --peer-cert-file is set".into());
+        } else if self_signs && !is_tls {
+            return Err(usage(
+                "--peer-auto-tls would encrypt nothing: use https:// in the peer URLs of all members, or remove it",
+            ));
         }
         self.wants_peer_tls = (is_tls && !self_signs).then(|| "a peer URL with https://".to_owned());
         if let Some(may_form) = self.choice("initial-cluster-state", &[("new", true), ("existing", false)])? {

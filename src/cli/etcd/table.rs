@@ -151,14 +151,14 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("peer-auto-tls", "BOOL", "Encrypt peer traffic without authenticating peers; KUBERAFT_PEER_SECRET_FILE does both").boolean(),
     noticed("self-signed-cert-validity", "self-signed certificates are renewed automatically"),
     applied("client-crl-file", "FILE", "Revocation list for client certificates, in PEM or DER"),
-    applied("peer-crl-file", "FILE", "Revocation list for the certificates of connecting members, in PEM or DER"),
+    applied("peer-crl-file", "FILE", "Revocation list for the certificates of members, in PEM or DER"),
     applied("client-cert-allowed-hostname", "NAME,…", "A client's certificate must be valid for one of these names"),
     applied("peer-cert-allowed-cn", "NAME,…", "The certificate of a connecting member must have one of these common names"),
     applied("peer-client-cert-file", "FILE", "Certificate presented when connecting to a peer [default: --peer-cert-file]"),
     applied("peer-client-key-file", "FILE", "Private key for --peer-client-cert-file"),
     noticed("client-cert-file", OWN_GATEWAY),
     noticed("client-key-file", OWN_GATEWAY),
-    noticed("peer-skip-client-san-verification", "the source address of a connecting member is not checked").boolean()
+    noticed("peer-skip-client-san-verification", "a certificate for the host of a member is accepted from any address").boolean()
         .formerly("experimental-peer-skip-client-san-verification"),
     applied("tls-min-version", "VERSION", "Minimum TLS version for clients: TLS1.2 or TLS1.3 [default: TLS1.2]"),
     applied("tls-max-version", "VERSION", "Maximum TLS version for clients; peers always use TLS1.3"),
@@ -253,6 +253,30 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     noticed("peer-heartbeat-interval", IGNORED_BY_ETCD),
     noticed("peer-election-timeout", IGNORED_BY_ETCD),
     noticed("retry-interval", IGNORED_BY_ETCD),
+];
+
+/// The flags that encrypt, or that limit who may connect. A node does not start if it would ignore one.
+pub(super) const PROTECTIONS: &[&str] = &[
+    "listen-client-urls",
+    "listen-peer-urls",
+    "cert-file",
+    "key-file",
+    "trusted-ca-file",
+    "client-cert-auth",
+    "client-crl-file",
+    "client-cert-allowed-hostname",
+    "auto-tls",
+    "peer-cert-file",
+    "peer-key-file",
+    "peer-trusted-ca-file",
+    "peer-client-cert-auth",
+    "peer-crl-file",
+    "peer-cert-allowed-hostname",
+    "peer-cert-allowed-cn",
+    "peer-auto-tls",
+    "tls-min-version",
+    "cipher-suites",
+    "host-whitelist",
 ];
 
 fn allows_learners(count: &str, _: &GivenFlags) -> bool {

@@ -6,7 +6,7 @@ use clap::Parser;
 use kuberaft_server::internal::{Setting, load_settings, parse_flags};
 
 use super::super::{Cli, CliCommand};
-use super::table::Support;
+use super::table::{PROTECTIONS, Support};
 use super::*;
 
 /// The settings and the notices for a line as a shell takes it: variables, then the command.
@@ -33,13 +33,15 @@ fn assert_means(line: &str, serve_flags: &str) {
     let words = serve_flags.split_whitespace().chain(DEFAULTS.split_whitespace());
     let flags = parse_flags(words.map(Into::into).collect(), None).unwrap();
     let found = start(line).unwrap().0.config;
-    let expected = NodeSettings {
+    let mut expected = NodeSettings {
         rules: found.rules,
         extras: found.extras.clone(),
         exits_when_removed: true,
         has_long_keys: true,
         ..load_settings(&flags, |_| None).unwrap()
     };
+    // etcd's default allows a peer port off loopback, and nothing more.
+    expected.ports.has_open_peer_port = false;
     assert_eq!(found, expected);
 }
 
@@ -209,6 +211,8 @@ fn a_configuration_file_means_what_the_flags_mean() {
         ("name: [", "line 1"),
         ("discovery: w", "`discovery` in"),
         ("client-transport-security: {allowed-cn: [x]}", "not supported"),
+        ("client-transport-security: {trusted_ca_fle: a}", "did you mean `trusted-ca-file`?"),
+        ("peer-transport-securty: {cert-file: c}", "did you mean `peer-transport-security`?"),
     ] {
         assert!(from_file(content).unwrap_err().contains(part), "{content}: {:?}", from_file(content));
     }
@@ -262,6 +266,16 @@ fn no_other_flag_or_variable_passes_in_silence() {
 fn what_would_be_weakened_is_refused_with_the_reason() {
     for (line, part) in [
         ("etcd --no-such-flag", "--no-such-flag"),
+        ("ETCD_ROOT_PASSWORD=hush etcd", "KUBERAFT_AUTH_REQUIRED=true"),
+        ("ETCD_ROOT_PASSWORD_FILE=f etcd", "KUBERAFT_AUTH_REQUIRED=true"),
+        ("ALLOW_NONE_AUTHENTICATION=no etcd", "KUBERAFT_AUTH_REQUIRED=true"),
+        ("ETCD_CLIENT_CERTAUTH=true etcd", "did you mean ETCD_CLIENT_CERT_AUTH?"),
+        ("ETCD_NAME=a etcd --name=b", "--name and ETCD_NAME have different values"),
+        ("KUBERAFT_DATA_DIR=d etcd", "set --data-dir"),
+        ("KUBERAFT_AUTH_REQUIRED=true etcd --listen-peer-urls=http://0.0.0.0:1", "KUBERAFT_PEER_SECRET_FILE"),
+        ("etcd --auto-tls", "--auto-tls would encrypt nothing"),
+        ("etcd --peer-auto-tls", "--peer-auto-tls would encrypt nothing"),
+        ("etcd --feature-gates=AllAlpha=true --feature-gates=AllBeta=true", "--feature-gates"),
         ("etcd --listen-client-urls tcp://a:1", "http://host:port"),
         ("etcd --listen-client-urls https://localhost:2379", "--cert-file"),
         (
@@ -294,6 +308,7 @@ fn a_value_that_asks_for_nothing_more_is_accepted() {
         .map(|cipher| format!("TLS_ECDHE_RSA_WITH_{cipher},TLS_ECDHE_ECDSA_WITH_{cipher}"));
     for line in [
         "ETCD_AUTO_TLS=false ETCD_PEER_AUTO_TLS=False ETCD_PROXY=off ETCD_CORS=* ETCD_CONFIG_FILE= etcd",
+        "ALLOW_NONE_AUTHENTICATION=yes ETCD_HOST=a ETCD_PORT=1 ETCDCTL_CERT=c ETCD_NAME=a etcd --name=a",
         "etcd --max-txn-ops=128 --force-new-cluster=0 --enable-grpc-gateway --wal-dir= --log-outputs=stdout",
         "etcd --tls-min-version=TLS1.3 --snapshot-count=1 --snapshot-count=2 --cert-file=",
         "KUBERAFT_PEER_SECRET_FILE=s etcd --peer-client-cert-auth --listen-peer-urls=https://a:1",
@@ -306,9 +321,10 @@ fn a_value_that_asks_for_nothing_more_is_accepted() {
 #[test]
 fn a_setting_that_does_not_count_gets_a_warning() {
     for (line, warning) in [
-        ("ETCD_DATADIR=d etcd", "ETCD_DATADIR is unknown and has no effect; did you mean ETCD_DATA_DIR?"),
-        ("ETCD_ROOT_PASSWORD=hush etcd", "the cluster is open to every client"),
-        ("ETCD_NAME=a etcd --name=b", "ETCD_NAME has no effect: --name overrides it"),
+        (
+            "ETCD_DATA_DIRECTORY=d etcd",
+            "ETCD_DATA_DIRECTORY is unknown and has no effect; did you mean ETCD_DATA_DIR?",
+        ),
         ("etcd --listen-peer-urls=http://0.0.0.0:1", "members do not authenticate each other"),
         ("etcd --cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA", "not offered"),
         ("etcd --watch-progress-notify-interval=10ms", "minimum of 100ms"),
@@ -316,7 +332,7 @@ fn a_setting_that_does_not_count_gets_a_warning() {
         ("ETCD_MAX_TXN_OPS=20000 etcd", "the maximum of 16384"),
         ("etcd --bcrypt-cost=99", "the default is used"),
         ("etcd --quota-backend-bytes=-1", "cannot be turned off"),
-        ("KUBERAFT_DATA_DIR=d etcd", "KUBERAFT_DATA_DIR has no effect"),
+        ("KUBERAFT_DATA_DIR=d etcd --data-dir=e", "KUBERAFT_DATA_DIR has no effect"),
         ("etcd --peer-cert-file=c --peer-key-file=k", "the system's CAs"),
     ] {
         let (_, Notices { warnings, .. }) = start(line).unwrap();
@@ -368,4 +384,44 @@ fn a_configuration_file_may_have_all_that_etcds_parser_takes() {
     ] {
         assert_eq!(from_file(content).unwrap(), settings(&format!("etcd {flags}")).unwrap(), "{content}");
     }
+}
+
+#[test]
+fn a_repeated_list_replaces_the_earlier_one() {
+    for (name, earlier, last, others) in [
+        ("listen-client-urls", "http://a:2", "https://a:1", "--cert-file=c --key-file=k"),
+        ("listen-peer-urls", "http://0.0.0.0:2", "http://localhost:1", ""),
+        ("listen-metrics-urls", "http://a:2", "http://a:1", ""),
+        ("initial-cluster", "b=http://b:1", "default=http://a:1", ""),
+        ("host-whitelist", "*", "a.example", ""),
+        ("peer-cert-allowed-cn", "anybody", "member", PEERS),
+        ("client-cert-allowed-hostname", "anybody", "app", MUTUAL),
+    ] {
+        let repeated = settings(&format!("etcd {others} --{name}={earlier} --{name}={last}")).unwrap();
+        assert_eq!(repeated, settings(&format!("etcd {others} --{name}={last}")).unwrap(), "{name}");
+    }
+}
+
+#[test]
+fn a_configuration_file_does_not_drop_a_protection_that_a_flag_asks_for() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "host-whitelist: a.example").unwrap();
+    let with_file = |line: &str| settings(&format!("{line} --config-file={}", file.path().display()));
+    for line in ["etcd --client-cert-auth", "ETCD_TRUSTED_CA_FILE=a etcd", "etcd --host-whitelist=b.example"]
+    {
+        assert!(with_file(line).unwrap_err().contains("Move the setting into the file"), "{line}");
+    }
+    with_file("ETCD_NAME=a etcd --name=b --client-cert-auth=false --host-whitelist=a.example").unwrap();
+    assert!(PROTECTIONS.iter().all(|name| FLAGS.iter().any(|flag| flag.name == *name)));
+}
+
+#[test]
+fn the_file_of_serve_closes_what_the_defaults_of_etcd_open() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "admin-access = 'loopback'\nallowed-hosts = 'a.example'\ninsecure-peers = false")
+        .unwrap();
+    let line = format!("KUBERAFT_CONFIG={} etcd", file.path().display());
+    let found = settings(&line).unwrap();
+    assert!(found.contains(r#"allowed_hosts: [Name("a.example")], admin_access: Loopback"#), "{found}");
+    assert!(settings(&format!("{line} --listen-peer-urls=http://0.0.0.0:1")).is_err());
 }

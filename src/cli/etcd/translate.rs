@@ -9,7 +9,6 @@ use kuberaft_server::internal::{CompactionMode, Setting, SettingsBuilder};
 
 use super::given::{GivenFlags, GivenValue};
 use super::spelling::{etcd_name, rejected};
-use crate::api::http::AllowedHost;
 use crate::cli::CliError;
 use crate::config::{LogFormat, Size, Span};
 use crate::credentials::BCRYPT_COSTS;
@@ -41,14 +40,11 @@ pub(super) type Store<T> = fn(&mut SettingsBuilder, T);
 type SetDefault = fn(&mut SettingsBuilder);
 
 /// etcd's defaults where those of `serve` differ. The variables of `serve` override them; its TOML file does not.
-const DEFAULTS: [(Setting, SetDefault); 7] = [
+const DEFAULTS: [(Setting, SetDefault); 4] = [
     (Setting::HeartbeatInterval, |s| s.node.raft.heartbeat_interval = Duration::from_millis(100)),
     (Setting::ElectionTimeout, |s| s.node.raft.election_timeout = Duration::from_secs(1)),
     (Setting::LogFormat, |s| s.node.log.format = LogFormat::Json),
     (Setting::LongKeys, |s| s.node.has_long_keys = true),
-    (Setting::InsecurePeers, |s| s.allows_insecure_peers = true),
-    (Setting::AdminAccess, |s| s.node.clients.admin_access = AdminAccess::Network),
-    (Setting::AllowedHosts, |s| s.node.clients.allowed_hosts.push(AllowedHost::Any)),
 ];
 
 /// The settings that etcd's flags come to, before the variables and the file of `serve` are added.
@@ -70,6 +66,9 @@ impl<'a> Translation<'a> {
     ) -> Result<Self, CliError> {
         let mut builder = SettingsBuilder::new(env("HOME"));
         builder.node.exits_when_removed = true;
+        // These two of etcd's defaults open the node, so they are not claimed: the TOML file of `serve` can close it.
+        builder.allows_insecure_peers = true;
+        builder.node.clients.admin_access = AdminAccess::Network;
         wait_until_ready(&mut builder.node.rules);
         let mut translation =
             Self { given, builder, warnings: Vec::new(), wants_peer_tls: None, values: Vec::new() };

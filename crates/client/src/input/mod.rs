@@ -20,5 +20,5 @@ pub use units::{duration, seconds, size};
 
 /// For the other crates of the workspace. Not part of the API.
 pub mod internal {
-    pub use super::spelling::is_slip_for;
+    pub use super::spelling::{is_slip_for, typos_between};
 }

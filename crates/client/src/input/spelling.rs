@@ -29,6 +29,15 @@ pub fn is_slip_for(word: &str, name: &str) -> bool {
             || strsim::osa_distance(&word, name) <= (word.len() / 4).max(1))
 }
 
+/// Returns how many letters must be added, removed, replaced or swapped to turn `word` into `name`. Case does not count.
+#[must_use]
+pub fn typos_between(word: &str, name: &str) -> usize {
+    if word.len() > NAME_BYTES_MAX {
+        return usize::MAX;
+    }
+    strsim::osa_distance(&word.to_ascii_lowercase(), &name.to_ascii_lowercase())
+}
+
 /// Whether Kubernetes sets this variable for a Service. If the Service is called `kuberaft` or `etcd`, its variables look
 /// like misspelt settings.
 #[must_use]
