@@ -48,19 +48,23 @@ impl SharedCa {
             .unwrap()
     }
 
-    /// Starts members that each have a certificate of their own.
+    /// Gives a member a certificate of its own.
+    fn equip(&self, node: &mut Node, wants_client_certificates: bool) {
+        let ca = self.folder.path().join("ca.crt").display().to_string();
+        let own = self.issue(&format!("member-{}", node.name), &["127.0.0.1"], &[ServerAuth, ClientAuth]);
+        for port in ["peer", "client"] {
+            node.flags.push(format!("--{port}-tls-cert={}", own.cert.display()));
+            node.flags.push(format!("--{port}-tls-key={}", own.key.display()));
+        }
+        node.flags.push(format!("--peer-tls-ca={ca}"));
+        node.flags.extend(wants_client_certificates.then(|| format!("--client-tls-client-ca={ca}")));
+        node.tls = Some(self.connector(self.issue("client", &[], &[ClientAuth])));
+    }
+
     fn start(&self, size: usize, wants_client_certificates: bool) -> Cluster {
         let mut cluster = Cluster::prepare(size, &[]);
-        let ca = self.folder.path().join("ca.crt").display().to_string();
         for node in &mut cluster.nodes {
-            let own = self.issue(&format!("member-{}", node.name), &["127.0.0.1"], &[ServerAuth, ClientAuth]);
-            for port in ["peer", "client"] {
-                node.flags.push(format!("--{port}-tls-cert={}", own.cert.display()));
-                node.flags.push(format!("--{port}-tls-key={}", own.key.display()));
-            }
-            node.flags.push(format!("--peer-tls-ca={ca}"));
-            node.flags.extend(wants_client_certificates.then(|| format!("--client-tls-client-ca={ca}")));
-            node.tls = Some(self.connector(self.issue("client", &[], &[ClientAuth])));
+            self.equip(node, wants_client_certificates);
         }
         cluster.start_all();
         cluster
@@ -97,14 +101,23 @@ fn a_certificate_that_is_for_no_member_does_not_pass() {
 #[test]
 fn a_member_that_only_the_others_know_passes() {
     let ca = SharedCa::new();
-    let mut cluster = ca.start(2, true);
-    assert!(!ca.is_admitted(&cluster.nodes[0], &["127.0.0.9"], &[]));
+    let mut cluster = ca.start(1, true);
+    // This node has no configuration, and knows only the first member.
+    let late = cluster.prepare_later(&[0], &["--join=wait"]);
+    ca.equip(&mut cluster.nodes[late], true);
+    cluster.nodes[late].start();
+    until("the late node responds", || cluster.nodes[late].status());
+    assert!(!ca.is_admitted(&cluster.nodes[late], &["127.0.0.9"], &[]));
+
     let port = Port::reserve();
-    let list = cluster.nodes[1].flags.iter_mut().find(|flag| flag.contains("cluster=")).unwrap();
-    *list = format!("{list},3/127.0.0.9:{}", port.number);
-    cluster.nodes[1].restart();
-    until("the first member admits the third", || {
-        ca.is_admitted(&cluster.nodes[0], &["127.0.0.9"], &[]).then_some(())
+    let address = format!("--peer-addr=127.0.0.9:{}", port.number);
+    let file = |name: &str| ca.folder.path().join(name).display().to_string();
+    let (ca_file, cert, key) = (file("ca.crt"), file("client.crt"), file("client.key"));
+    let add = ["member", "add", "3", "--id=00000000000000aa", "--learner", &address];
+    let tls = ["--tls-ca", &ca_file, "--tls-cert", &cert, "--tls-key", &key];
+    cluster.insist(&[add, tls].concat(), &["already"]);
+    until("the late node admits the third", || {
+        ca.is_admitted(&cluster.nodes[late], &["127.0.0.9"], &[]).then_some(())
     });
 }
 
