@@ -70,7 +70,9 @@ fn intended<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
         (name.strip_suffix("_FILE") == Some(known) && has_word(&PROTECTIVE_WORDS))
             || (known.strip_suffix("_FILE") == Some(name) && has_word(&SECRET_WORDS))
     };
-    let close = known.iter().filter_map(|known| {
+    let candidates =
+        known.iter().filter(|known| name.len().abs_diff(known.len()) <= TYPOS_MAX || is_other_form(known));
+    let close = candidates.filter_map(|known| {
         let is_short = known.split_once('_').is_some_and(|(_, setting)| setting.len() <= SHORT_NAME_BYTES);
         let typos_max = if is_short { 1 } else { TYPOS_MAX };
         let typos = typos_between(name, known);
@@ -79,11 +81,23 @@ fn intended<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
     close.min().map(|(_, known)| known)
 }
 
-/// Refuses every variable that is a misspelling of one that is `known`.
-pub(super) fn refuse_misspelt(environment: &Environment, known: &[String]) -> Result<(), CliError> {
+/// Returns whether `name` begins with `prefix`, or with a misspelling of it.
+fn has_prefix_like(name: &str, prefix: &str) -> bool {
+    let lengths = prefix.len().saturating_sub(TYPOS_MAX)..=prefix.len() + TYPOS_MAX;
+    lengths.filter_map(|length| name.get(..length)).any(|start| typos_between(start, prefix) <= TYPOS_MAX)
+}
+
+/// Refuses every variable that is a misspelling of one that is `known`. All of those begin with `prefix`.
+pub(super) fn refuse_misspelt(
+    environment: &Environment,
+    prefix: &str,
+    known: &[String],
+) -> Result<(), CliError> {
     // Names in lower case belong to shell scripts, which export `kuberaft_endpoints` or `etcd_name` for themselves.
     let names =
         names_in(environment).filter(|name| name.starts_with(|first: char| first.is_ascii_uppercase()));
+    // Comparing the whole environment with every known name would delay each command noticeably.
+    let names = names.filter(|name| has_prefix_like(name, prefix));
     let refusals: Vec<String> = names
         .filter_map(|name| {
             let known = intended(name, known)?;
@@ -97,7 +111,7 @@ pub(super) fn refuse_misspelt(environment: &Environment, known: &[String]) -> Re
 
 /// Refuses a misspelt variable of any command: `dev` and `chaos` pass theirs on to nodes, and a pod has those of clients.
 pub(super) fn check(cli: &Command, environment: &Environment) -> Result<(), CliError> {
-    refuse_misspelt(environment, &[of_settings(), of_commands(cli)].concat())
+    refuse_misspelt(environment, PREFIX, &[of_settings(), of_commands(cli)].concat())
 }
 
 /// Refuses to run a node whose operator believes that a variable has closed it.

@@ -89,7 +89,7 @@ impl GivenFlags {
     ) -> Result<Self, CliError> {
         let known: Vec<_> = FLAGS.iter().flat_map(EtcdFlag::variables).collect();
         variables::refuse_root_password(environment)?;
-        variables::refuse_misspelt(environment, &known)?;
+        variables::refuse_misspelt(environment, "ETCD_", &known)?;
         refuse_bitnami_switch(environment)?;
         let mut given = Self(BTreeMap::new());
         let mut conflicts = Vec::new();
