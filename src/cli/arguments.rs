@@ -8,13 +8,17 @@ use kuberaft_server::internal::expand_home_in_paths;
 
 use super::{Cli, CliCommand, CliError, context, etcd, help, hints, ui, variables};
 
-/// Returns the command. Warns of misspelt variables.
+/// Returns the command. Refuses misspelt variables.
 pub(super) fn parse() -> Result<Cli, CliError> {
     let command = definition(std::env::var_os("HOME").as_ref());
-    let warnings = variables::warnings_for_command(&command, &std::env::vars_os().collect::<Vec<_>>());
+    let environment: Vec<_> = std::env::vars_os().collect();
+    let spelling = variables::check(&command, &environment);
+    let warnings = variables::warnings_for_command(&command, &environment);
     let command = without_empty_variables(command, &|name| std::env::var_os(name));
     let matches = match_arguments(command, std::env::args_os().collect(), context::file_path().as_deref())?;
     let cli = Cli::from_arg_matches(&matches).map_err(CliError::Flags)?;
+    // Only here, so that --help still works.
+    spelling?;
     // A node writes its warnings to its log.
     if !matches!(cli.command, CliCommand::Serve(_) | CliCommand::Etcd(_)) {
         for warning in warnings {

@@ -50,6 +50,7 @@ mod one_way;
 mod out_of_space;
 mod output;
 mod pause;
+mod peer_port;
 mod peer_secret;
 mod pods;
 mod pods_astray;

@@ -70,7 +70,7 @@ fn a_member_of_an_existing_cluster_never_forms_a_new_one() {
 fn settings_without_effect_are_logged() {
     let mut cluster = Cluster::prepare(1, &[]);
     let node = &mut cluster.nodes[0];
-    as_etcd(node, "KUBERAFT_QUOTA_BYTE=1", "--snapshot-count=10000");
+    as_etcd(node, "KUBERAFT_QUOTA=1", "--snapshot-count=10000");
     node.start();
     node.ready();
     for line in ["did you mean KUBERAFT_QUOTA_BYTES?", "--snapshot-count has no effect"] {
@@ -78,8 +78,37 @@ fn settings_without_effect_are_logged() {
     }
     let mut command = program(&[], cluster.directory.path());
     command.args(["get", "key", "--endpoints", &format!(":{}", cluster.nodes[0].client.number)]);
-    let said = String::from_utf8(command.env("KUBERAFT_TIMEUOT", "1s").output().unwrap().stderr).unwrap();
-    assert!(said.contains("did you mean KUBERAFT_TIMEOUT?"), "{said}");
+    let said =
+        String::from_utf8(command.env("KUBERAFT_TIMEOUT_SECONDS", "1").output().unwrap().stderr).unwrap();
+    assert!(said.contains("has no effect; did you mean KUBERAFT_TIMEOUT?"), "{said}");
+}
+
+#[test]
+fn a_protection_that_would_be_ignored_stops_every_command() {
+    let folder = Folder::new();
+    // Each command would fail at once for another reason too, so that none keeps running or connects if the check is lost.
+    for (arguments, variable, step) in [
+        (["serve", "--config=missing"], "KUBERAFT_AUTH_REQUIRE", "did you mean KUBERAFT_AUTH_REQUIRED?"),
+        (["serve", "--config=missing"], "ETCD_ROOT_PASSWORD", "auth enable"),
+        (["etcd", "--config-file=missing"], "ETCD_ROOT_PASSWORD_FILE", "auth enable"),
+        (
+            ["etcd", "--config-file=missing"],
+            "KUBERAFT_PEER_SECRET_FLE",
+            "did you mean KUBERAFT_PEER_SECRET_FILE?",
+        ),
+        (
+            ["status", "--tls-ca=missing"],
+            "KUBERAFT_ENCRYPTION_KEYFILE",
+            "did you mean KUBERAFT_ENCRYPTION_KEY_FILE?",
+        ),
+    ] {
+        let output = program(&[], folder.path()).args(arguments).env(variable, "hush").output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            output.status.code() == Some(2) && said.contains(step) && !said.contains("hush"),
+            "{variable}: {said}"
+        );
+    }
 }
 
 #[test]

@@ -186,6 +186,7 @@ impl Listening {
         }
         transport::TransportSettings {
             tls,
+            admission: access::peer_admission(self),
             feature_level: self.config.raft.feature_level,
             connections_max: clients::per_listener(
                 self.connections.peers,

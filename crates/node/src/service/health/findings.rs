@@ -11,7 +11,7 @@ use crate::driver::internal::{SupervisedReplica, replica_facts};
 use crate::driver::{Handle, ReplicaStatus, unix_ms};
 use crate::kv::internal::tenants_near_quota;
 use crate::service::local::space::quotas;
-use crate::tls::internal::certificate_expiry;
+use crate::tls::internal::certificate_expiries;
 use crate::types::NodeId;
 
 /// As in the alerts.
@@ -60,7 +60,8 @@ impl HealthOps {
 
     fn process_conditions(&self) -> Vec<Condition> {
         let notices = self.local.oversight.notices();
-        let certificates: Vec<_> = notices.certificates.iter().map(|port| certificate_expiry(port)).collect();
+        let certificates: Vec<_> =
+            notices.certificates.iter().flat_map(|port| certificate_expiries(port)).collect();
         let is_plain = certificates.iter().all(|(port, _)| *port != "client");
         let flags = notices.flags.iter().copied().chain(is_plain.then_some(FindingCode::NoClientTls));
         let expiring = certificates.iter().filter_map(|(port, expiry_s)| {
