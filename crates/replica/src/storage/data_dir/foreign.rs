@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::DataDir;
+use super::{DataDir, nearby};
 use crate::kv::access::AccessChange;
 use crate::kv::{Action, Command, Submission, Work};
 use crate::raft::EntryKind;
@@ -19,8 +19,6 @@ use crate::types::Revision;
 pub const BOLT_MAGIC: u32 = 0xed0c_daed;
 /// Entries of one directory that are examined. Any data directory has far fewer.
 const ENTRIES_MAX: usize = 1_000;
-/// Names that a node, a file system or a volume puts into an unused directory. Hidden names count, too.
-const EXPECTED: [&str; 5] = ["lock", "ballast", "data.new", "peer-secret", "lost+found"];
 
 /// Data that is not this node's.
 enum Foreign {
@@ -51,30 +49,19 @@ pub fn refuse_foreign(root: &Path) -> Result<(), StorageError> {
     found.map_or(Ok(()), |found| Err(found.refusal(root)))
 }
 
-/// Logs a warning if a node is about to start empty among files that it does not know.
-pub(super) fn warn_of_unknown(root: &Path) {
-    let names =
-        entries(root).into_iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned()));
-    let unknown: Vec<_> =
-        names.filter(|name| !name.starts_with('.') && !EXPECTED.contains(&&**name)).take(5).collect();
-    if !unknown.is_empty() {
-        let (path, files) = (root.display(), unknown.join(", "));
-        tracing::warn!(%path, files, "starting with an empty store in a directory that holds other files; check --data-dir");
-    }
-}
-
 impl DataDir {
-    /// Handles a node that once started empty on top of etcd's files: refuses it until a client has written to it, and
+    /// Handles a node that once started empty on top of etcd's files, or above another node's: refuses it until a client has written to it, and
     /// warns from then on, since its own data must stay available.
     pub(super) fn check_shadowed(&self, root: &Path) -> Result<(), StorageError> {
-        let Some(found) = etcd_in(root) else { return Ok(()) };
+        let of_etcd = etcd_in(root).map(|found| found.advice(root));
+        let of_node = || nearby::node_below(root).map(|found| nearby::advice(&found));
+        let Some(advice) = of_etcd.or_else(of_node) else { return Ok(()) };
         if !self.was_written_to()? {
-            return Err(found.refusal(root));
+            return Err(StorageError::Identity { path: root.to_owned(), what: advice });
         }
         tracing::warn!(
-            "data directory {} also holds data that this node does not serve: {}\nIf it is obsolete, move it away.",
-            root.display(),
-            found.advice(root)
+            "data directory {} also holds data that this node does not serve: {advice}\nIf it is obsolete, move it away.",
+            root.display()
         );
         Ok(())
     }
@@ -147,13 +134,14 @@ impl Foreign {
 }
 
 /// Quotes a path for a shell, if it needs that.
-pub(super) fn quoted(path: &Path) -> String {
+#[must_use]
+pub fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-+:@,=".contains(c)) && !text.is_empty();
     if is_plain { text.into_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-fn has_own_data(root: &Path) -> bool {
+pub(super) fn has_own_data(root: &Path) -> bool {
     super::set_aside::REPLACEMENTS.iter().any(|(next, _)| root.join(next).exists())
         || root.join("data/sled").exists()
 }
@@ -184,15 +172,19 @@ fn has_wal(folder: &Path) -> bool {
 }
 
 fn is_bolt(path: &Path) -> bool {
-    let mut magic = [0; 4];
+    has_bytes_at(path, 16, &BOLT_MAGIC.to_le_bytes())
+}
+
+pub(super) fn has_bytes_at(path: &Path, offset: u64, magic: &[u8]) -> bool {
+    let mut found = vec![0; magic.len()];
     // Opening a pipe would block.
     path.is_file()
-        && File::open(path).and_then(|file| file.read_exact_at(&mut magic, 16)).is_ok()
-        && magic == BOLT_MAGIC.to_le_bytes()
+        && File::open(path).and_then(|file| file.read_exact_at(&mut found, offset)).is_ok()
+        && found == magic
 }
 
 /// Lists a directory in order. One that cannot be listed counts as empty: opening it reports why.
-fn entries(directory: &Path) -> Vec<PathBuf> {
+pub(super) fn entries(directory: &Path) -> Vec<PathBuf> {
     let listed = fs::read_dir(directory).into_iter().flatten().flatten().take(ENTRIES_MAX);
     let mut paths: Vec<_> = listed.map(|entry| entry.path()).collect();
     paths.sort();

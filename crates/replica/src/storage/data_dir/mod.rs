@@ -9,6 +9,7 @@
 //! <data-dir>/data/values/ its large values
 //! <data-dir>/data/wal/    the log; there once the node belongs to a cluster. May be a link: see `log_place.rs`
 //! <data-dir>/data/notes, repairs, scrub   what a member can do without: see `notes.rs`
+//! <data-dir>/data/formation   while the node waits for `kuberaft form-cluster`: see `formation.rs`
 //! <data-dir>/data.damaged*/ what a repair has set aside: see `damaged.rs`
 //! <data-dir>/data.removed/  the data of the node before, which its cluster removed: see `set_aside.rs`
 //! <data-dir>/data.displaced/  the data of a node that ran alone while its cluster went on: see `overtaken.rs`
@@ -29,9 +30,11 @@
 mod audit;
 mod damaged;
 pub(super) mod foreign;
+mod formation;
 pub(super) mod log_place;
 pub(super) mod member_mark;
 mod migration;
+mod nearby;
 mod notes;
 mod opened;
 mod overtaken;
@@ -74,11 +77,14 @@ pub mod internal {
         DamageSigns, DamagedData, Examination, examine, is_read_error, is_state_error, loss_of, state_bytes,
         takes_new_files, works_again,
     };
+    pub use super::foreign::quoted;
+    pub use super::formation::{FormationInbox, FormationOrder};
+    pub use super::nearby::earlier_data;
     pub use super::notes::{ScrubPlace, record_notes, record_repairs, recorded_notes, recorded_repairs};
     pub use super::opened::{OpenedData, open_without_state};
     pub use super::overtaken::{
-        displace, fork_path, record_fork, record_successor, recorded_contacts, recorded_fork,
-        recorded_successor, successor_path,
+        displace, fork_path, record_contacts, record_fork, record_successor, recorded_contacts,
+        recorded_fork, recorded_successor, successor_path,
     };
     pub use super::remade::NewState;
     pub use super::set_aside::open_removed;
@@ -145,7 +151,8 @@ impl DataDir {
     /// A directory of an earlier format is migrated.
     ///
     /// # Errors
-    /// Any [`StorageError`]; [`StorageError::Identity`] if the directory was first used under another name, or by etcd.
+    /// Any [`StorageError`]; [`StorageError::Identity`] if the directory was first used under another name, or by etcd,
+    /// or if it is empty and lies above or below a node's data.
     pub fn open(
         root: &Path,
         name: &str,
@@ -153,6 +160,7 @@ impl DataDir {
         wait: &mut dyn FnMut(&str) -> ControlFlow<()>,
     ) -> Result<Self, StorageError> {
         refuse_foreign(root)?;
+        nearby::refuse_misplaced(root)?;
         fs::create_dir_all(root).map_err(StorageError::disk("create", root))?;
         let lock = Lock::acquire(root, wait)?;
         let data = root.join("data");
@@ -160,7 +168,6 @@ impl DataDir {
         set_aside::finish(root)?;
         unfinished::refuse_interrupted(root)?;
         if !exists(&data)? {
-            foreign::warn_of_unknown(root);
             create(root, &data, name)?;
         }
         // Also if it was there: the process that made it may have been killed right before this.

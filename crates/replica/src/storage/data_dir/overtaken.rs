@@ -3,7 +3,7 @@
 //! ```text
 //! <data-dir>/data/superseded    the cluster that replaces this one; while it is there, no node runs on the data
 //! <data-dir>/data/forked        a committed entry that the cluster has lost; the same
-//! <data-dir>/data/contacts      of a displaced node: the members of the cluster that it is to join
+//! <data-dir>/data/contacts      of a displaced or emptied node: the members of the cluster that it is to join
 //! <data-dir>/data.rejoining/    the displaced node's new directory, whole: it is to become `data`
 //! <data-dir>/data.displaced/    its old one; see `set_aside.rs` for what was there before
 //! ```
@@ -92,7 +92,15 @@ pub fn displace(
     Ok(root.join(DISPLACED))
 }
 
-/// Returns the peer addresses, by name, that [`displace`] left for the node in `root`. Such a node never forms a cluster.
+/// Records durably through which `contacts` the empty node in `root` joins the cluster that has called it.
+///
+/// # Errors
+/// [`StorageError::Disk`].
+pub fn record_contacts(root: &Path, contacts: &BTreeMap<String, String>) -> Result<(), StorageError> {
+    write(&root.join("data"), CONTACTS, contacts)
+}
+
+/// Returns the peer addresses, by name, that [`displace`] or [`record_contacts`] left for the node in `root`. Such a node never forms a cluster.
 ///
 /// # Errors
 /// [`StorageError::Disk`], [`StorageError::Damaged`].
