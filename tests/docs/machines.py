@@ -165,6 +165,7 @@ def follow(binary: str) -> None:
     readers = {
         "Create the keys": [workstation.run],
         "Set up each machine": on_each,
+        "Form the cluster": on_each[:1],
         "Connect": [workstation.run],
         "Change a setting": on_each,
         "Replace a member's data": on_each[:1],

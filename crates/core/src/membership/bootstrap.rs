@@ -159,6 +159,8 @@ pub struct Bootstrap {
     keeps_intent: bool,
     /// Since when another node that answers has had this one's name.
     name_in_use_since: Option<Instant>,
+    /// How to tell the founder to form a cluster, if it waits for that.
+    how_to_form: Option<String>,
 }
 
 /// What the next input is about.
@@ -190,7 +192,14 @@ impl Bootstrap {
             rival: None,
             keeps_intent: false,
             name_in_use_since: None,
+            how_to_form: None,
         }
+    }
+
+    /// Adds `how_to_form` to what this node waits for, as long as neither it nor any peer knows of a cluster.
+    #[must_use]
+    pub fn advising(self, how_to_form: Option<String>) -> Self {
+        Self { how_to_form, ..self }
     }
 
     /// This node.
@@ -264,7 +273,13 @@ impl Bootstrap {
             _ => None,
         };
         let decision = anew.unwrap_or_else(|| view.decide(&self.standing));
+        // Next to a cluster, the advice would only tempt somebody to form a second one.
+        let knows_no_cluster = answers.values().all(|answer| answer.cluster_id.is_none());
+        let advice = self.how_to_form.as_ref().filter(|_| knows_no_cluster);
         match (decision, &self.standing) {
+            (Decision::Wait(why), Standing::Empty) if let Some(advice) = advice => {
+                self.wait(format!("{why}{}; {advice}", round.silence()))
+            }
             (Decision::Wait(why) | Decision::StayOut(why), _) => self.wait(why + &round.silence()),
             (Decision::Intend(configuration), _) => {
                 let intent = Intent { cluster_id: new_id, configuration };

@@ -70,7 +70,8 @@ pub mod internal {
     pub use super::silence::{MemberSilence, SilenceCause};
     pub use super::testimony::{Lineage, LogSummary, Testimony};
     pub use super::verdict::{
-        LeaderCheck, Verdict, awaited_at_start, is_bystander, on_answer, on_call, on_list, on_start,
+        LeaderCheck, Verdict, awaited_at_start, is_bystander, on_answer, on_call, on_call_when_empty,
+        on_list, on_start,
     };
     pub use super::voting::{awaits_promotion, replacement};
 }

@@ -169,17 +169,22 @@ impl Testimony {
 
     /// Whether this node is alone in its cluster, under the name and address of a member of `other`'s cluster.
     pub(super) fn stands_in_for_member_of(&self, other: &Self) -> bool {
-        let (Some(own), Some(theirs)) = (&self.log, &other.log) else { return false };
-        let is_at_own_address = |address: &Option<String>| match (address, &self.peer_addr) {
+        let is_alone = self.log.as_ref().is_some_and(|own| own.configuration.members().len() == 1);
+        self.cluster_id != other.cluster_id && is_alone && other.expects(&self.name, self.peer_addr.as_ref())
+    }
+
+    /// Whether this caller's cluster has another member with the name and the address of the node that it called.
+    pub(super) fn expects(&self, name: &str, peer_addr: Option<&String>) -> bool {
+        let Some(log) = &self.log else { return false };
+        let is_at_address = |address: &Option<String>| match (address, peer_addr) {
             // One address has many spellings, but the call shows where the recorded one leads.
-            (Some(recorded), Some(advertised)) => recorded == advertised || *address == other.reached_at,
+            (Some(recorded), Some(advertised)) => recorded == advertised || *address == self.reached_at,
             _ => true,
         };
-        let members = theirs.configuration.members();
-        let is_expected = members.iter().any(|(id, member)| {
-            *id != other.node_id && member.name == self.name && is_at_own_address(&member.peer_addr)
-        });
-        self.cluster_id != other.cluster_id && own.configuration.members().len() == 1 && is_expected
+        let members = log.configuration.members();
+        members.iter().any(|(id, member)| {
+            *id != self.node_id && member.name == name && is_at_address(&member.peer_addr)
+        })
     }
 
     /// Whether this node's log is empty, although `other` counts it as a voter. A member is promoted only after it has caught up,

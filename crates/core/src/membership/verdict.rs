@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 
 use super::testimony::{Lineage, LogSummary, Testimony};
-use super::{Astray, HelloAnswer, InitialCluster, astray};
+use super::{Astray, HelloAnswer, InitialCluster, Local, astray};
 use crate::raft::internal::{Caution, Promised};
 use crate::types::{ClusterId, LogIndex, Term};
 
@@ -183,6 +183,15 @@ pub fn on_call(own: &Testimony, caller: &Testimony, is_listed_alone: bool) -> Op
     // It knows nobody who could vouch for the members, so it would refuse their streams for ever.
     let is_lost = is_listed_alone && own.is_blank_voter_of(caller);
     (is_in_the_way || is_lost || own.is_outgrown_by(caller)).then(|| displaced_by(caller))
+}
+
+/// Judges the testimony of a node that called `local`, which has no data and knows no other node. Returns the contacts through
+/// which to join, if the caller's cluster misses a member at this place.
+#[must_use]
+pub fn on_call_when_empty(local: &Local, caller: &Testimony) -> Option<BTreeMap<String, String>> {
+    let mut contacts = caller.contacts();
+    contacts.remove(&local.name);
+    (caller.expects(&local.name, local.peer_addr.as_ref()) && !contacts.is_empty()).then_some(contacts)
 }
 
 fn displaced_by(other: &Testimony) -> Verdict {

@@ -21,6 +21,7 @@ pub struct RunOptions {
     /// Limits of streams and times of keep-alive.
     pub connections: ConnectionSettings,
     /// Whether a node without data may form a new cluster with the listed members. If not, it only joins. Default true.
+    /// Off loopback, it also waits for `kuberaft form-cluster`.
     pub may_form_cluster: bool,
     /// Authentication and the audit log.
     pub access: AccessSettings,
@@ -43,7 +44,7 @@ impl Default for RunOptions {
         let settings = NodeSettings::default();
         Self {
             connections: settings.connections,
-            may_form_cluster: settings.may_form_cluster,
+            may_form_cluster: settings.may_form_cluster != Some(false),
             access: settings.access,
             rules: settings.rules,
             ports: settings.ports,
@@ -106,7 +107,7 @@ pub(super) fn settings(config: &Config, options: &RunOptions) -> NodeSettings {
         kubernetes: config.kubernetes.clone(),
         exit_with_parent: config.exit_with_parent,
         connections: options.connections,
-        may_form_cluster: options.may_form_cluster,
+        may_form_cluster: (!options.may_form_cluster).then_some(false),
         access: options.access.clone(),
         rules: options.rules,
         ports: options.ports.clone(),

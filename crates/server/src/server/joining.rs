@@ -1,5 +1,6 @@
 //! The second phase of a node's life: from the data directory to a running replica of a cluster.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::addresses::{PeerAddresses, initial_cluster, member_names};
 use super::bootstrap_store::{BootstrapRecords, standing};
+use super::forming::FormationGuard;
 use super::kubernetes::{Kubernetes, PodSecret};
 use super::listen::Listeners;
 use super::listening::Listening;
@@ -22,8 +24,8 @@ use crate::config::{Admit, Join};
 use crate::driver::internal::{ReplicaHost, launch_on_disk};
 use crate::driver::{self, Configuration, Handle, Inbox, RunningReplica};
 use crate::membership::{
-    AdminError, AdminReason, Bootstrap, Entrance, Formed, InitialCluster, JoinPolicy, Local, Permission,
-    Standing, silent_before_replaced,
+    AdminError, AdminReason, Bootstrap, Entrance, Formed, InitialCluster, JoinPolicy, Local, Standing,
+    silent_before_replaced,
 };
 use crate::replica::RetentionSettings;
 use crate::replica::internal::{heed, set_trailing_bytes};
@@ -31,7 +33,7 @@ use crate::replica::recovery::RecoveredReplica;
 use crate::replica::turn::LaneLimits;
 use crate::service::internal::{oversight, parts, serve_from};
 use crate::service::{Administration, JoinRules, Service};
-use crate::storage::data_dir::internal::{recorded_contacts, recorded_repairs};
+use crate::storage::data_dir::internal::{record_contacts, recorded_contacts, recorded_repairs};
 use crate::storage::files::OsFiles;
 use crate::storage::state::internal::SledStore;
 use crate::supervision::Spawned;
@@ -39,8 +41,7 @@ use crate::transport::internal::{
     Witness, ask_about_holds, member_reports, member_traffic, peers_of, serve_holds, serve_traffic,
 };
 use crate::transport::{
-    self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings,
-    SurroundingsFuture, bootstrap,
+    self, BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings, bootstrap,
 };
 use crate::types::{ClusterId, NodeId};
 
@@ -62,27 +63,20 @@ pub(super) struct Joining {
     /// The data directory, until its log is opened.
     records: BootstrapRecords,
     seeder: Option<Arc<Seeder>>,
+    guard: Option<Arc<FormationGuard>>,
     /// Keeps the peer port's certificates up to date.
     _secret: Option<PodSecret>,
     _service_account_keys: Option<Spawned>,
 }
 
-/// A fixed list of members, for a node that joins their cluster and never forms one.
-struct JoinOnly(InitialCluster);
-
-impl Surroundings for JoinOnly {
-    fn expected(&self) -> SurroundingsFuture<'_, InitialCluster> {
-        self.0.expected()
-    }
-
-    fn permits(&self, permission: Permission) -> SurroundingsFuture<'_, ()> {
-        if permission != Permission::Intend {
-            return self.0.permits(permission);
-        }
-        let why = "no listed member has a cluster, and this node was told to join an existing one: check the data \
-                   directories, or start with --initial-cluster-state=new (serve: --form-cluster=true)";
-        Box::pin(std::future::ready(Err(why.to_owned())))
-    }
+/// How the wait for a cluster ends.
+enum Belonging {
+    /// This node is a member.
+    Member(Formed),
+    /// It is to seed a cluster from its source.
+    Seeds,
+    /// A cluster that misses it has called. It is to join through these peer addresses, by name.
+    Called(BTreeMap<String, String>),
 }
 
 impl Listening {
@@ -102,18 +96,17 @@ impl Listening {
         let secret = PodSecret::wait(&self.config, kubernetes.as_ref(), metrics, tasks, waits).await?;
         let (settings, keys) =
             (self.peer_settings(secret.as_ref()), self.trust_service_accounts(kubernetes.as_ref()));
-        // A node that was displaced knows of a cluster that its flags do not name.
+        // A node that was displaced or called knows of a cluster that its flags do not name.
         let contacts = recorded_contacts(&self.config.data_dir)?;
-        let may_form_cluster = self.config.may_form_cluster && contacts.is_none();
-        let mut listed = initial_cluster(&self.config)?.and(&contacts.unwrap_or_default());
-        if !restart.has_state {
-            // The configuration may have been lost with it.
-            listed = listed.and(&recorded_repairs(&self.config.data_dir).contacts);
-        }
-        let surroundings: Arc<dyn Surroundings> = match &kubernetes {
-            Some(kubernetes) => Arc::new(kubernetes.stateful_set()),
-            None if may_form_cluster => Arc::new(listed.clone()),
-            None => Arc::new(JoinOnly(listed.clone())),
+        let listed = self.listed(contacts.as_ref(), restart.has_state)?;
+        let guard = match (&kubernetes, member_of) {
+            (None, None) => FormationGuard::new(&self.config, &listed, contacts.is_some())?.map(Arc::new),
+            _ => None,
+        };
+        let surroundings: Arc<dyn Surroundings> = match (&kubernetes, &guard) {
+            (Some(kubernetes), _) => Arc::new(kubernetes.stateful_set()),
+            (None, Some(guard)) => Arc::clone(guard) as _,
+            (None, None) => Arc::new(listed.clone()),
         };
         let seeder = Seeder::new(&self.config, &surroundings);
         let surroundings = seeder.clone().map_or(surroundings, |seeder| seeder as _);
@@ -124,7 +117,8 @@ impl Listening {
             Neighbours { surroundings, resolver: addresses.known_resolver(), settings: settings.clone() };
         let audit = data.audit()?;
         let (local, records) = (self.local(node_id), BootstrapRecords::new(data));
-        let bootstrap = Bootstrap::new(local.clone(), standing, self.entrance());
+        let bootstrap = Bootstrap::new(local.clone(), standing, self.entrance())
+            .advising(guard.as_ref().and_then(|guard| guard.how_to_form.clone()));
         let store = Arc::new(records.clone());
         let peer_service = PeerService::new(bootstrap, store, self.directory.clone(), neighbours);
         let mut inquiry = Inquiry::new(Witness::of(&peer_service), local.clone(), &self.config, &audit);
@@ -143,9 +137,27 @@ impl Listening {
             restart,
             records,
             seeder,
+            guard,
             _secret: secret,
             _service_account_keys: keys,
         })
+    }
+
+    /// Returns the nodes that the flags list, and those that the data directory remembers.
+    fn listed(
+        &self,
+        contacts: Option<&BTreeMap<String, String>>,
+        has_state: bool,
+    ) -> Result<InitialCluster, ServerError> {
+        let mut listed = initial_cluster(&self.config)?;
+        if let Some(contacts) = contacts {
+            listed = listed.and(contacts);
+        }
+        if !has_state {
+            // The configuration may have been lost with it.
+            listed = listed.and(&recorded_repairs(&self.config.data_dir).contacts);
+        }
+        Ok(listed)
     }
 
     /// Where the API server is; refuses to start on data of another cluster than the latch's.
@@ -247,7 +259,14 @@ impl Joining {
         {
             return self.take_id(node_id).await.map(|()| None);
         }
-        let Some(formed) = formed? else { return self.seed().await.map(|()| None) };
+        let formed = match formed? {
+            Belonging::Member(formed) => formed,
+            Belonging::Seeds => return self.seed().await.map(|()| None),
+            Belonging::Called(contacts) => return self.take_contacts(contacts).await.map(|()| None),
+        };
+        if let Some(guard) = &self.guard {
+            guard.inbox().remove();
+        }
         let Listening { config, metrics, service, tasks, .. } = &self.listening;
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
         service.set_waiting(Some("reading the log".into()));
@@ -289,6 +308,11 @@ impl Joining {
     }
 
     async fn seed(self) -> Result<(), ServerError> {
+        if let Some(guard) = &self.guard {
+            guard
+                .inbox()
+                .report("it is copying its source, and goes on without this command; see its /readyz");
+        }
         let snapshot =
             self.seeder.as_ref().ok_or(ServerError::Ended("the seeder"))?.download(&self.listening).await;
         self.listening.peers_stop.send_replace(true);
@@ -310,8 +334,26 @@ impl Joining {
         Ok(spawn_blocking(move || data.assign_id(node_id)).await.map_err(io::Error::other)??)
     }
 
-    /// Waits until this node belongs to a cluster; says meanwhile what for. `None` if it is to seed one.
-    async fn belong(&self) -> Result<Option<Formed>, ServerError> {
+    /// Closes the peer port, and stores the contacts for the next life.
+    async fn take_contacts(self, contacts: BTreeMap<String, String>) -> Result<(), ServerError> {
+        tracing::info!(
+            ?contacts,
+            "a cluster misses a member of this name and address: starting again, to join it"
+        );
+        self.listening.peers_stop.send_replace(true);
+        self.peer_port.await.map_err(io::Error::other)?;
+        let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
+        // It may have begun to form a cluster in the same instant. The next call then displaces that.
+        if data.intent().is_some() || data.identity().cluster_id.is_some() {
+            return Ok(());
+        }
+        let root = self.listening.config.data_dir.clone();
+        let recorded = spawn_blocking(move || record_contacts(&root, &contacts)).await;
+        Ok(recorded.map_err(io::Error::other)??)
+    }
+
+    /// Waits until this node belongs to a cluster; says meanwhile what for.
+    async fn belong(&self) -> Result<Belonging, ServerError> {
         let seeding = async {
             self.seeder.as_ref()?.is_due.notified().await;
             Some(())
@@ -320,15 +362,23 @@ impl Joining {
         let mut reasons = self.peer_service.reasons();
         let report = async {
             loop {
-                self.listening.service.set_waiting(Some(reasons.borrow_and_update().clone()));
+                let reason = reasons.borrow_and_update().clone();
+                if let Some(guard) = &self.guard {
+                    guard.inbox().report(&reason);
+                }
+                self.listening.service.set_waiting(Some(reason));
                 if reasons.changed().await.is_err() {
                     return;
                 }
             }
         };
+        // A node that knows others finds its cluster by asking them.
+        let awaits_call =
+            self.guard.is_some() && self.addresses.listed().others(&self.local.name).next().is_none();
         tokio::select! {
-            formed = bootstrap(&self.peer_service, &resolver) => Ok(Some(formed?)),
-            Some(()) = seeding => Ok(None),
+            formed = bootstrap(&self.peer_service, &resolver) => Ok(Belonging::Member(formed?)),
+            Some(()) = seeding => Ok(Belonging::Seeds),
+            contacts = self.inquiry.call_of_own_cluster(), if awaits_call => Ok(Belonging::Called(contacts)),
             () = report => Err(ServerError::Ended("the peer service")),
         }
     }

@@ -16,6 +16,7 @@ mod descriptors;
 mod disks;
 mod draining;
 mod error;
+mod forming;
 mod hand_over;
 mod joining;
 mod kubernetes;

@@ -21,7 +21,8 @@ use crate::config::NodeSettings;
 use crate::driver::internal::replica_facts;
 use crate::driver::{Handle, ReplicaFailure};
 use crate::membership::internal::{
-    Lineage, LogSummary, Testimony, Verdict, awaited_at_start, is_bystander, on_call, on_start,
+    Lineage, LogSummary, Testimony, Verdict, awaited_at_start, is_bystander, on_call, on_call_when_empty,
+    on_start,
 };
 use crate::membership::{InitialCluster, Local};
 use crate::raft::Status;
@@ -103,6 +104,19 @@ impl Inquiry {
     /// Testifies from now on to the state of a running replica.
     pub(super) fn testify_to(&self, handle: Handle) {
         self.testify(handle.status().cluster_id, move || Some(replica_facts(&handle.status()).log_summary()));
+    }
+
+    /// Waits for a call from a cluster that has a member in the place of this empty node. Returns that cluster's contacts.
+    pub(super) async fn call_of_own_cluster(&self) -> BTreeMap<String, String> {
+        let mut calls = self.calls.lock().await;
+        loop {
+            // The sender lives as long as the witness, so an error only means that older calls were dropped.
+            if let Ok(caller) = calls.recv().await
+                && let Some(contacts) = on_call_when_empty(&self.local, &caller)
+            {
+                return contacts;
+            }
+        }
     }
 
     pub(super) fn own(&self) -> Testimony {
