@@ -52,6 +52,9 @@ LABEL org.opencontainers.image.title="kuberaft" \
       org.opencontainers.image.created="${CREATED}"
 # Not root, by number, so that Kubernetes can check it.
 USER 65532:65532
+# Default data directories are relative, so they end up in the volume; a variable would override a configuration file.
+# After USER and before VOLUME, this also makes that user the owner of a new volume.
+WORKDIR /var/lib/kuberaft
 EXPOSE 2379 7000 7001 7002
 VOLUME /var/lib/kuberaft
 ENTRYPOINT ["/usr/local/bin/kuberaft"]
