@@ -165,6 +165,12 @@ rules:
       - data-kv-kuberaft-6
       - data-kv-kuberaft-7
       - data-kv-kuberaft-8
+    # The leader notes the cluster's ID on them, so that the latch outlasts an uninstall.
+    verbs: [get, patch]
+  # These show that a cluster has existed, even if today's values no longer use them.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames: [kv-kuberaft-backup, kv-kuberaft-archive]
     verbs: [get]
   - apiGroups: [""]
     resources: [configmaps]

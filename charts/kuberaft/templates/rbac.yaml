@@ -36,7 +36,17 @@ rules:
       {{- range $i := until $pods }}
       - data-{{ $name }}-{{ $i }}
       {{- end }}
+    {{- if include "kuberaft.role.keptLabels" . }}
     verbs: [get]
+    {{- else }}
+    # The leader notes the cluster's ID on them, so that the latch outlasts an uninstall.
+    verbs: [get, patch]
+  # These show that a cluster has existed, even if today's values no longer use them.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames: [{{ include "kuberaft.backup" . }}, {{ include "kuberaft.archive" . }}]
+    verbs: [get]
+    {{- end }}
   {{- end }}
   - apiGroups: [""]
     resources: [configmaps]

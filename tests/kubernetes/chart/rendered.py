@@ -533,7 +533,7 @@ def check_verbs(default):
         "statefulsets": {"get", "list", "watch"},
         "pods": {"get", "patch", "delete"},
         "pods/eviction": {"create"},
-        "persistentvolumeclaims": {"get"},
+        "persistentvolumeclaims": {"get", "patch"},
         "configmaps": {"get", "patch"},
         "secrets": {"get", "patch"},
         "endpointslices": {"list", "watch"},

@@ -62,6 +62,8 @@ def test_reinstall(test):
     with test.measured("before-uninstall"):
         pass
     before = cluster.cluster_id()
+    noted = ["get", "pvc", *(f"data-{name}" for name in names(3)), r"-o=jsonpath={.items[*].metadata.annotations.kuberaft\.io/cluster-id}"]
+    cluster.wait_for("the cluster's id on the claims", lambda: cluster.kubectl(*noted).split() == [before] * 3)
     cluster.helm("uninstall", RELEASE)
     cluster.wait_for("no pods", lambda: not cluster.pods())
     began = time.monotonic()

@@ -36,6 +36,8 @@ const ROLLOUT_WAITS: &str = "RolloutWaits";
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The label is asserted again this often.
 const LABEL_INTERVAL: Duration = Duration::from_secs(30);
+/// The cluster's id is asserted on the members' claims this often.
+const CLAIMS_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Runs the leader's work.
 pub struct Controller {
@@ -53,6 +55,8 @@ pub struct Controller {
     lacks_service: bool,
     /// When the labels are asserted again, as of which configuration they were.
     labelled: Option<(Instant, LogIndex)>,
+    /// The same for the cluster's id on the claims. A new member may have a new claim.
+    claims_recorded: Option<(Instant, LogIndex)>,
     zone: ZonePreference,
     other_zones: OtherZones,
     stuck_jobs: StuckJobs,
@@ -72,6 +76,7 @@ impl Controller {
             is_api_away: false,
             lacks_service: false,
             labelled: None,
+            claims_recorded: None,
             zone: ZonePreference::default(),
             other_zones: OtherZones::default(),
             stuck_jobs: StuckJobs::default(),
@@ -154,7 +159,7 @@ impl Controller {
         let replica = replica_facts(before);
         if replica.leads() {
             is_labelled = self.label(&replica).await?;
-            self.keep_latch(before.cluster_id).await;
+            self.keep_latch(before.cluster_id, replica.configuration_index).await;
         }
         let Some(set) = self.kube.stateful_set().await? else { return Ok(self.warn(&Course::IDLE)) };
         let (view, lacks_service) =
@@ -388,8 +393,11 @@ impl Controller {
 
     /// A leader writes its cluster's id into an empty latch, and says so where it finds another one's, or none that it can
     /// use.
-    async fn keep_latch(&self, own: ClusterId) {
+    async fn keep_latch(&mut self, own: ClusterId, configuration_index: LogIndex) {
         let latch = self.kube.fill_latch(own).await;
+        if latch == Latch::Filled(own) {
+            self.record_on_claims(own, configuration_index).await;
+        }
         let name = &self.kube.settings().latch;
         if let Latch::Filled(other) = latch
             && other != own
@@ -401,6 +409,20 @@ impl Controller {
             self.announce("OtherCluster", note, true);
         } else if let Some(note) = latch::unusable(latch, name) {
             self.announce("LatchUnusable", format!("this is cluster {own}, but {note}"), true);
+        }
+    }
+
+    async fn record_on_claims(&mut self, own: ClusterId, configuration_index: LogIndex) {
+        let now = Instant::now();
+        if self.claims_recorded.is_some_and(|(due, index)| now < due && index == configuration_index) {
+            return;
+        }
+        match self.kube.latch_claims().record(own).await {
+            // The Role of an earlier chart does not allow it, and a quick retry would not change that.
+            Err(error) if !error.is_denial() => {
+                tracing::debug!(%error, "the cluster's id cannot be written on the claims; trying again");
+            }
+            _ => self.claims_recorded = Some((now + CLAIMS_INTERVAL, configuration_index)),
         }
     }
 

@@ -6,26 +6,31 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
 use kuberaft_types::internal::Backoff;
 
-use super::{FIELD_MANAGER, Kube, KubeError, answer};
+use super::{FIELD_MANAGER, Kube, KubeError, ReleaseClaims, answer};
 use crate::membership::latch::Latch;
 use crate::types::ClusterId;
 
 /// The ConfigMap's key.
-const KEY: &str = "cluster-id";
+pub(super) const KEY: &str = "cluster-id";
 /// So often the latch is read again because it changed in between; then the caller tries later.
 const CONFLICTS_MAX: u32 = 10;
 
 /// The latch of a cluster: a ConfigMap.
 #[derive(Clone)]
 pub struct LatchMap {
-    maps: Api<ConfigMap>,
-    name: String,
+    pub(super) maps: Api<ConfigMap>,
+    pub(super) name: String,
 }
 
 impl Kube {
     fn latch_map(&self) -> LatchMap {
         let (namespace, name) = (&self.settings.namespace, self.settings.latch.clone());
         LatchMap { maps: Api::namespaced(self.client.clone(), namespace), name }
+    }
+
+    /// Returns the claims that stand in for the latch after a reinstall.
+    pub(crate) fn latch_claims(&self) -> ReleaseClaims {
+        self.latch_map().claims(&self.settings.stateful_set)
     }
 
     /// What the latch says now.
@@ -127,6 +132,10 @@ impl LatchMap {
     /// The command that does the same as [`LatchMap::replace`].
     #[must_use]
     pub fn replace_command(namespace: &str, name: &str, id: ClusterId) -> String {
+        Self::write_command(namespace, name, &id.to_string())
+    }
+
+    pub(super) fn write_command(namespace: &str, name: &str, id: &str) -> String {
         format!(
             "kubectl --namespace {namespace} patch configmap {name} --type merge --patch \
              '{{\"data\":{{\"{KEY}\":\"{id}\"}}}}'"

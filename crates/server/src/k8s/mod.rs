@@ -14,6 +14,7 @@ mod findings;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod latch;
+mod latch_claims;
 mod leader_zone;
 mod peer_secret;
 mod placement;
@@ -37,6 +38,7 @@ pub use controller::Controller;
 pub use events::{Announcement, Announcer, Publisher};
 pub use findings::Finding;
 pub use latch::LatchMap;
+pub use latch_claims::{EarlierCluster, ReleaseClaims};
 pub use rollout::{RolloutProgress, StatefulSetRollout};
 pub use settings::PodSettings;
 

@@ -111,7 +111,7 @@ changed:
     spec.jobTemplate.spec.template.spec.serviceAccountName:
       is: backups
   Role *:
-    rules[7].resourceNames:
+    rules[8].resourceNames:
       was:
       - kv-kuberaft-backup
       is:

@@ -113,9 +113,15 @@ changed:
       was: data-kv-kuberaft-8
       is: data-store-8
     rules[4].resourceNames[0]:
+      was: kv-kuberaft-backup
+      is: store-backup
+    rules[4].resourceNames[1]:
+      was: kv-kuberaft-archive
+      is: store-archive
+    rules[5].resourceNames[0]:
       was: kv-kuberaft-cluster
       is: store-cluster
-    rules[5].resourceNames[0]:
+    rules[6].resourceNames[0]:
       was: kv-kuberaft-peer
       is: store-peer
   RoleBinding *:

@@ -140,9 +140,15 @@ changed:
       was: data-kv-kuberaft-8
       is: data-kv-store-8
     rules[4].resourceNames[0]:
+      was: kv-kuberaft-backup
+      is: kv-store-backup
+    rules[4].resourceNames[1]:
+      was: kv-kuberaft-archive
+      is: kv-store-archive
+    rules[5].resourceNames[0]:
       was: kv-kuberaft-cluster
       is: kv-store-cluster
-    rules[5].resourceNames[0]:
+    rules[6].resourceNames[0]:
       was: kv-kuberaft-peer
       is: kv-store-peer
   RoleBinding *:

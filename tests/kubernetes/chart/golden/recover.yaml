@@ -1,9 +1,9 @@
 added:
-  Job *-recover-2651df:
+  Job *-recover-e46ce5:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-2651df
+      name: kv-kuberaft-recover-e46ce5
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

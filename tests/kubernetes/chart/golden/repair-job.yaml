@@ -1,9 +1,9 @@
 added:
-  Job *-repair-62af20:
+  Job *-repair-b00b19:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-62af20
+      name: kv-kuberaft-repair-b00b19
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

@@ -64,6 +64,16 @@ changed:
         - data-kv-kuberaft-8
         verbs:
         - get
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - persistentvolumeclaims
+        resourceNames:
+        - kv-kuberaft-backup
+        - kv-kuberaft-archive
+        verbs:
+        - get
       - apiGroups:
         - ''
         resources:
@@ -155,6 +165,16 @@ changed:
         - data-kv-kuberaft-6
         - data-kv-kuberaft-7
         - data-kv-kuberaft-8
+        verbs:
+        - get
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - persistentvolumeclaims
+        resourceNames:
+        - kv-kuberaft-backup
+        - kv-kuberaft-archive
         verbs:
         - get
       - apiGroups:

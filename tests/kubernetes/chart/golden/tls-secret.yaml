@@ -439,6 +439,16 @@ changed:
         - data-kv-kuberaft-8
         verbs:
         - get
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - persistentvolumeclaims
+        resourceNames:
+        - kv-kuberaft-backup
+        - kv-kuberaft-archive
+        verbs:
+        - get
       - apiGroups:
         - ''
         resources:
@@ -530,6 +540,16 @@ changed:
         - data-kv-kuberaft-6
         - data-kv-kuberaft-7
         - data-kv-kuberaft-8
+        verbs:
+        - get
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - persistentvolumeclaims
+        resourceNames:
+        - kv-kuberaft-backup
+        - kv-kuberaft-archive
         verbs:
         - get
       - apiGroups:

@@ -175,7 +175,14 @@ impl StatefulSet {
     /// A cluster starts again only where the latch is its own, empty, or out of reach.
     pub(super) async fn may_wake(&self, own: ClusterId) -> Result<(), ServerError> {
         match latch::wake(self.kube.latch().await, own) {
-            Wake::Start | Wake::StartAndFill => Ok(()),
+            Wake::Start => Ok(()),
+            Wake::StartAndFill => {
+                // Too few volumes may be left to elect the leader that would fill it, and `recover` goes by the latch.
+                if self.kube.latch_claims().all_name(own).await.unwrap_or(false) {
+                    self.kube.fill_latch(own).await;
+                }
+                Ok(())
+            }
             Wake::Refuse(other) => {
                 Err(ServerError::Latch { own, other, config_map: self.kube.settings().latch.clone() })
             }
@@ -195,6 +202,18 @@ impl StatefulSet {
             listed(member_pods(self.kube.settings(), &workload), &self.addresses).ok()?,
             self.surplus(&workload),
         ))
+    }
+
+    /// An empty ConfigMap may only be a new one, next to the claims of a cluster.
+    async fn check_claims(&self) -> Result<(), String> {
+        let claims = self.kube.latch_claims();
+        match claims.earlier_cluster().await {
+            Ok(None) => Ok(()),
+            Ok(Some(earlier)) => Err(claims.explain(&earlier)),
+            Err(error) => {
+                Err(format!("the release's claims must be read before a cluster is formed: {error}"))
+            }
+        }
     }
 
     fn surplus(&self, workload: &Workload) -> BTreeMap<String, String> {
@@ -253,6 +272,9 @@ impl Surroundings for StatefulSet {
                 Permission::Form(cluster_id) => self.kube.fill_latch(cluster_id).await,
                 _ => self.kube.latch().await,
             };
+            if (permission, latch) == (Permission::Intend, Latch::Empty) {
+                self.check_claims().await?;
+            }
             // Only for people, who may look for the volumes of the cluster that the latch names.
             let workload = match (permission, latch) {
                 (Permission::Form(own), Latch::Filled(id)) if id == own => None,
