@@ -109,11 +109,10 @@ def test_service_accounts(test):
     cluster.upgrade("--reuse-values", f"--set-json=auth.serviceAccounts={accounts}", f"--set-json=auth.users={users}")
     events = ["get", "events", "--field-selector=reason=AccessNotApplied"]
     cluster.wait_for("an Event that names the Secret", lambda: "Secret ann" in cluster.kubectl(*events))
-    expect_isolated(cluster, int(time.time()), int(time.time()) + 2)
-    cluster.kubectl("create", "secret", "generic", "ann", "--from-literal=password=sesame")
     cluster.wait_for("the revocation", lambda: probes(cluster, "billing")[-1][2:] == (403, 403, 403))
+    cluster.kubectl("create", "secret", "generic", "ann", "--from-literal=password=sesame")
+    cluster.wait_for("the new user", lambda: "ann" in cluster.exec(pod_name(0), "user", "list", SECRET))
     cluster.exec(pod_name(0), "get", "/shop/k", "--user=ann:sesame")
-    expect("ann" in cluster.exec(pod_name(0), "user", "list", SECRET), "the members' secret does not list users")
     expect(cluster.starts() == starts, "a member was restarted")
     cluster.kubectl("delete", "secret", "ann")
     finish(cluster)

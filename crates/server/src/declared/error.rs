@@ -40,6 +40,11 @@ pub enum PasswordError {
     Empty,
     #[error("it has more than one line")]
     SeveralLines,
+    #[error("it is longer than {} bytes", crate::types::Password::BYTES_MAX)]
+    TooLong,
+    /// With the API server's message, which names the Secret.
+    #[error("{0}")]
+    NoSecret(String),
     #[error(transparent)]
     Read(#[from] io::Error),
     #[error("cannot read a password from {}: {error}", path.display())]

@@ -4,8 +4,7 @@ use super::AccessDocument;
 
 /// Any text is a document or is refused with a reason.
 pub(crate) fn document(data: &[u8]) {
-    let declared =
-        AccessDocument::parse(data).and_then(|document| document.with_secrets(|_| Some(b"secret")));
+    let declared = AccessDocument::parse(data).and_then(|document| document.with_secrets(|_| Ok(b"secret")));
     assert!(declared.err().is_none_or(|error| !error.to_string().is_empty()));
 }
 

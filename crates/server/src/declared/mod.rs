@@ -8,6 +8,7 @@ pub(crate) mod fuzzing;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Deserializer};
@@ -90,6 +91,13 @@ struct DocumentQuota {
     max_keys: Option<u64>,
 }
 
+/// A valid declaration, with the passwords that could be read.
+pub(crate) struct ResolvedAccess {
+    pub(crate) declaration: AccessDeclaration,
+    /// Why the other passwords could not, by user.
+    pub(crate) unread: BTreeMap<String, DocumentError>,
+}
+
 impl AccessDocument {
     /// Parses YAML or JSON.
     ///
@@ -123,32 +131,39 @@ impl AccessDocument {
         self.users.iter().filter_map(|user| user.password_secret.as_ref())
     }
 
-    /// The declaration, with the passwords that `read` finds in Secrets.
+    /// The declaration, with the passwords that `read` finds in Secrets. A user whose Secret cannot be used gets none.
     ///
     /// # Errors
-    /// A password is missing, or the declaration is not valid.
+    /// The declaration is not valid.
     pub(crate) fn with_secrets<'a>(
         &self,
-        read: impl Fn(&SecretKey) -> Option<&'a [u8]>,
-    ) -> Result<AccessDeclaration, DocumentError> {
-        self.resolve(|user| match (&user.password_file, &user.password_secret) {
+        read: impl Fn(&SecretKey) -> Result<&'a [u8], PasswordError>,
+    ) -> Result<ResolvedAccess, DocumentError> {
+        let in_secret = |secret: &SecretKey| {
+            let unusable = |error: PasswordError| PasswordError::InSecret {
+                secret: secret.name.clone(),
+                key: secret.key.clone(),
+                error: error.into(),
+            };
+            let found = password(read(secret)?).map_err(unusable)?;
+            let fits = found.expose().len() <= Password::BYTES_MAX;
+            if fits { Ok(found) } else { Err(unusable(PasswordError::TooLong)) }
+        };
+        let mut unread = BTreeMap::new();
+        let declaration = self.resolve(|user| match (&user.password_file, &user.password_secret) {
             (Some(_), _) => Err(PasswordError::FileInChart),
             (None, None) => Ok(None),
-            (None, Some(secret @ SecretKey { name, key })) => {
-                let found = read(secret)
-                    .ok_or_else(|| PasswordError::NoKey { secret: name.clone(), key: key.clone() })?;
-                password(found).map(Some).map_err(|error| PasswordError::InSecret {
-                    secret: name.clone(),
-                    key: key.clone(),
-                    error: error.into(),
-                })
-            }
-        })
+            (None, Some(secret)) => in_secret(secret).map(Some).or_else(|error| {
+                unread.insert(user.name.clone(), DocumentError::Password { user: user.name.clone(), error });
+                Ok(None)
+            }),
+        })?;
+        Ok(ResolvedAccess { declaration, unread })
     }
 
     fn resolve(
         &self,
-        password_of: impl Fn(&DocumentUser) -> Result<Option<Password>, PasswordError>,
+        mut password_of: impl FnMut(&DocumentUser) -> Result<Option<Password>, PasswordError>,
     ) -> Result<AccessDeclaration, DocumentError> {
         let mut declaration = AccessDeclaration::default();
         declaration.enabled = self.enabled;

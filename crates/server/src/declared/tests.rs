@@ -3,8 +3,14 @@
 use super::*;
 
 fn declare(text: &str) -> Result<AccessDeclaration, DocumentError> {
-    AccessDocument::parse(text.as_bytes())?
-        .with_secrets(|secret| (secret.key == "password").then_some(b"sesame\r\n"))
+    let resolved = AccessDocument::parse(text.as_bytes())?.with_secrets(|SecretKey { name, key }| {
+        if key == "password" {
+            Ok(b"sesame\r\n")
+        } else {
+            Err(PasswordError::NoKey { secret: name.clone(), key: key.clone() })
+        }
+    })?;
+    resolved.unread.into_values().next().map_or(Ok(resolved.declaration), Err)
 }
 
 #[test]

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::http::desired_access;
 use crate::client::wire::UserDeclaration;
-use crate::declared::AccessDocument;
+use crate::declared::{AccessDocument, PasswordError, ResolvedAccess, SecretKey};
 use crate::driver::{Handle, RoleName};
 use crate::k8s::{Announcement, Announcer, Kube};
 use crate::kv::access::{ACCESS_LEVEL, ROOT};
@@ -22,8 +22,9 @@ use crate::service::internal::{oversight, parts};
 const LEADER_INTERVAL: Duration = Duration::from_millis(250);
 /// Between two reads of the ConfigMap and its Secrets.
 const READ_INTERVAL: Duration = Duration::from_secs(5);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs until it is dropped. A declaration with an error changes nothing, so the last good one stays in force.
+/// Runs until it is dropped. A declaration with a mistake changes nothing, so the last good one stays in force.
 pub(super) async fn keep_declared(
     kube: Kube,
     name: String,
@@ -49,44 +50,72 @@ pub(super) async fn keep_declared(
         if Instant::now() < due {
             continue;
         }
-        let applied = apply(&kube, &name, &replica, &service).await;
+        let AppliedAccess { changes, error } = apply(&kube, &name, &replica, &service)
+            .await
+            .unwrap_or_else(|error| AppliedAccess { changes: Vec::new(), error: Some(error) });
         due = Instant::now() + READ_INTERVAL;
-        set_failing(applied.is_err());
-        match &applied {
-            Ok(changes) if changes.is_empty() => {}
-            Ok(changes) => {
-                let note = format!(
-                    "applied the declared access configuration: {}",
-                    on_one_line(&changes.join(", "))
-                );
-                tracing::info!("{note}");
-                announcer.announce(Announcement { reason: "AccessApplied", note, is_warning: false });
-            }
-            Err(error) if last_error.as_ref() == Some(error) => {}
-            Err(error) => {
-                let note = format!("cannot apply the declared access configuration: {error}");
-                tracing::warn!("{note}");
-                announcer.announce(Announcement { reason: "AccessNotApplied", note, is_warning: true });
-            }
+        set_failing(error.is_some());
+        if !changes.is_empty() {
+            let note =
+                format!("applied the declared access configuration: {}", on_one_line(&changes.join(", ")));
+            tracing::info!("{note}");
+            announcer.announce(Announcement { reason: "AccessApplied", note, is_warning: false });
         }
-        last_error = applied.err();
+        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+            let note = format!("cannot apply the declared access configuration: {error}");
+            tracing::warn!("{note}");
+            announcer.announce(Announcement { reason: "AccessNotApplied", note, is_warning: true });
+        }
+        last_error = error;
     }
 }
 
-async fn apply(kube: &Kube, name: &str, replica: &Handle, service: &Service) -> Result<Vec<String>, String> {
+/// What one attempt has changed, and why it could not do the rest.
+struct AppliedAccess {
+    changes: Vec<String>,
+    error: Option<String>,
+}
+
+async fn read(kube: &Kube, name: &str) -> Result<ResolvedAccess, String> {
     let text = kube.access_document(name).await?;
     let document = AccessDocument::parse(text.as_bytes()).map_err(|error| error.to_string())?;
     let mut secrets = BTreeMap::new();
     for name in document.secrets().map(|secret| secret.name.clone()).collect::<BTreeSet<_>>() {
-        let data = kube.secret_data(&name).await?;
+        let data = kube.secret_data(&name).await;
         secrets.insert(name, data);
     }
-    let mut declaration = document
-        .with_secrets(|secret| Some(&secrets.get(&secret.name)?.get(&secret.key)?[..]))
-        .map_err(|error| error.to_string())?;
+    let resolved = document.with_secrets(|SecretKey { name, key }| {
+        let data = secrets[name].as_ref().map_err(|why| PasswordError::NoSecret(why.clone()))?;
+        let found = data.get(key).map(Vec::as_slice);
+        found.ok_or_else(|| PasswordError::NoKey { secret: name.clone(), key: key.clone() })
+    });
+    resolved.map_err(|error| error.to_string())
+}
+
+async fn apply(
+    kube: &Kube,
+    name: &str,
+    replica: &Handle,
+    service: &Service,
+) -> Result<AppliedAccess, String> {
+    let ResolvedAccess { mut declaration, unread } = read(kube, name).await?;
+    if !unread.is_empty() {
+        // A new leader that has not applied everything yet would bring back an earlier password.
+        replica
+            .read_barrier(BARRIER_TIMEOUT)
+            .await
+            .map_err(|_| "the leader cannot confirm that its state is current")?;
+    }
+    let view = replica.access();
+    let declared_before = |name: &str| user_named(view.access(), name).filter(|user| user.is_declared());
+    // One Secret must not hold up the rest, which may revoke somebody's access. Its user keeps the password, so that a
+    // failed read locks nobody out. A new user waits: one that was made by hand would gain the roles under its old password.
+    declaration
+        .users
+        .retain(|user| !unread.contains_key(&user.name) || declared_before(&user.name).is_some());
     // Authentication needs a root. The members' secret administers a release, so its values need not declare one.
     let has_root = declaration.users.iter().any(|user| user.name == ROOT)
-        || user_named(replica.access().access(), ROOT).is_some_and(|root| !root.is_declared());
+        || user_named(view.access(), ROOT).is_some_and(|root| !root.is_declared());
     if declaration.enabled == Some(true) && !has_root {
         declaration.users.push(UserDeclaration {
             name: ROOT.into(),
@@ -94,9 +123,15 @@ async fn apply(kube: &Kube, name: &str, replica: &Handle, service: &Service) -> 
             roles: vec![ROOT.into()],
         });
     }
-    parts(service)
-        .users
-        .apply_declaration(&desired_access(&declaration)?)
-        .await
-        .map_err(|error| error.to_string())
+    let mut desired = desired_access(&declaration)?;
+    for name in unread.keys() {
+        if let Some(current) = declared_before(name) {
+            desired.keep_password(name, current);
+        }
+    }
+    let changes =
+        parts(service).users.apply_declaration(&desired).await.map_err(|error| error.to_string())?;
+    let errors: Vec<_> = unread.values().map(ToString::to_string).collect();
+    let error = (!errors.is_empty()).then(|| format!("{}; the rest is applied", errors.join("; ")));
+    Ok(AppliedAccess { changes, error })
 }
