@@ -6,7 +6,7 @@ use clap::Command;
 
 /// Every command is in exactly one group.
 pub(super) const GROUPS: [(&str, &[&str]); 8] = [
-    ("Run nodes", &["dev", "serve", "etcd"]),
+    ("Run nodes", &["dev", "serve", "form-cluster", "etcd"]),
     (
         "Read and write keys",
         &["get", "put", "del", "list", "edit", "history", "du", "ttl", "watch", "txn", "compact"],

@@ -28,6 +28,7 @@ mod file;
 #[cfg(test)]
 mod flag_order;
 mod follow;
+mod form_cluster;
 mod forwarding;
 mod help;
 mod hints;
@@ -118,6 +119,8 @@ With --detailed-exit-codes also: 6 not found, 7 condition failed, 8 cluster unav
 enum CliCommand {
     /// Run a node
     Serve(Box<Flags>),
+    /// Tell a waiting node to form a new, empty cluster
+    FormCluster(form_cluster::FormClusterFlags),
     /// Run a node with etcd's flags
     Etcd(Box<etcd::EtcdFlags>),
     /// Run a local cluster for development
@@ -352,6 +355,7 @@ pub mod internal {
 fn dispatch(command: CliCommand, own_arena: Option<fn()>) -> Result<(), CliError> {
     match command {
         CliCommand::Serve(args) => serve::serve(&args, own_arena),
+        CliCommand::FormCluster(args) => form_cluster::run(&args),
         CliCommand::Etcd(args) => etcd::etcd(&args, own_arena),
         CliCommand::Dev(args) => dev::run(&args),
         CliCommand::Put(args) => keys::put(*args),

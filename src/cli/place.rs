@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::CliError;
 use super::client::block_on;
-use crate::k8s::LatchMap;
+use crate::k8s::{EarlierCluster, LatchMap};
 use crate::membership::latch::Latch;
 use crate::storage::Place;
 use crate::types::ClusterId;
@@ -95,15 +95,15 @@ impl PlaceFlags {
         }
         let Some(latch) = self.latch() else { return Ok(None) };
         let LatchReport { config_map, cluster_id, problem, .. } = latch.report();
-        match problem {
-            Some(problem) => Err(CliError::Failed(format!(
+        if let Some(problem) = problem {
+            return Err(CliError::Failed(format!(
                 "cannot determine whether a cluster was formed: ConfigMap {config_map}: {problem}"
-            ))),
-            None => {
-                Ok(cluster_id
-                    .map(|id| format!("ConfigMap {config_map} records that cluster {id} was formed")))
-            }
+            )));
         }
+        if let Some(stateful_set) = &self.kube_statefulset {
+            latch.check_claims(stateful_set)?;
+        }
+        Ok(cluster_id.map(|id| format!("ConfigMap {config_map} records that cluster {id} was formed")))
     }
 
     /// Looks at the latch, if there is to be one.
@@ -121,6 +121,23 @@ impl PlaceFlags {
 }
 
 impl LatchBefore<'_> {
+    /// Fails while the members' claims belong to a cluster that a restore would supersede. Skipping the restore instead would
+    /// leave an empty cluster to form once those claims are deleted.
+    fn check_claims(&self, stateful_set: &str) -> Result<(), CliError> {
+        let failed =
+            |error| CliError::Failed(format!("cannot determine whether a cluster was formed: {error}"));
+        block_on(async {
+            let claims =
+                LatchMap::connect(self.namespace, self.name).await.map_err(failed)?.claims(stateful_set);
+            match claims.earlier_cluster().await.map_err(failed)? {
+                Some(earlier @ EarlierCluster::Members { .. }) => {
+                    Err(CliError::Refused(format!("nothing was restored: {}", claims.explain(&earlier))))
+                }
+                Some(EarlierCluster::Backups(_)) | None => Ok(()),
+            }
+        })
+    }
+
     /// Whether the latch may be made to name a cluster made of the data of cluster `of`.
     pub(super) fn check(&self, of: ClusterId, is_forced: bool) -> Result<(), CliError> {
         match self.says {

@@ -92,9 +92,11 @@ pub(super) fn etcd(flags: &EtcdFlags, own_arena: Option<fn()>) -> Result<(), Cli
     let Start { mut config, forces_new_cluster } =
         flags.start(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
     config.extras.marks_member = true;
+    // etcd's installers rely on its default, `--initial-cluster-state=new`.
+    let may_form_cluster = *config.may_form_cluster.get_or_insert(true);
     if let Some(wal_dir) = &config.extras.wal_dir {
         find_log(&config.data_dir, wal_dir)?;
-        if config.may_form_cluster {
+        if may_form_cluster {
             refuse_lost_data(&config.data_dir, wal_dir)?;
         }
     }

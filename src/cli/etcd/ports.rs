@@ -203,7 +203,7 @@ impl Translation<'_> {
         }
         self.wants_peer_tls = (is_tls && !self_signs).then(|| "a peer URL with https://".to_owned());
         if let Some(may_form) = self.choice("initial-cluster-state", &[("new", true), ("existing", false)])? {
-            self.set(Setting::FormCluster, may_form, |s, may_form| s.node.may_form_cluster = may_form);
+            self.set(Setting::FormCluster, may_form, |s, may_form| s.node.may_form_cluster = Some(may_form));
         }
         Ok(())
     }

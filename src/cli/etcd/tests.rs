@@ -104,7 +104,7 @@ const APPLIED: &[(&str, &str, &str, &str)] = &[
         "",
         r#"Name("b"), address: Address { host: "b", port: 1 }"#,
     ),
-    ("initial-cluster-state", "existing", "", "may_form_cluster: false"),
+    ("initial-cluster-state", "existing", "", "may_form_cluster: Some(false)"),
     ("heartbeat-interval", "120", "", "heartbeat_interval: 120ms"),
     ("election-timeout", "1.5s", "", "election_timeout: 1.5s"),
     ("pre-vote", "False", "", "pre_vote: false"),

@@ -62,9 +62,10 @@ impl WitnessState {
 
     /// Takes the testimony in a question, and returns the one for the response. A question without one gets none.
     pub(super) fn exchange(&self, theirs: &[u8]) -> bytes::Bytes {
-        let Some((caller, mut own)) =
-            Testimony::decode(theirs).and_then(|caller| Some((caller, self.own()?)))
-        else {
+        let Some(caller) = Testimony::decode(theirs) else { return bytes::Bytes::new() };
+        let Some(mut own) = self.own() else {
+            // This is how a node without data learns of the cluster that misses it.
+            let _ = self.calls.send(caller);
             return bytes::Bytes::new();
         };
         if let Some(promised) =

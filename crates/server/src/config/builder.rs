@@ -96,7 +96,7 @@ impl SettingsBuilder {
     fn check(&self) -> Result<NodeSettings, SettingError> {
         let mut node = self.node.clone();
         let is_pod = self.discovery == Discovery::Kube;
-        if is_pod && !node.may_form_cluster {
+        if is_pod && node.may_form_cluster == Some(false) {
             return Err(SettingProblem::LatchDecides.of(Setting::FormCluster));
         }
         limits::check_connections(&node.connections)?;

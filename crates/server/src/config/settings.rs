@@ -83,8 +83,9 @@ pub struct NodeSettings {
     pub exit_with_parent: Option<u32>,
     /// Limits of streams and times of keep-alive.
     pub connections: ConnectionSettings,
-    /// Whether a node without data may form a new cluster with the listed members. If not, it only joins. Default true.
-    pub may_form_cluster: bool,
+    /// Whether a node without data may form a new cluster with the listed members. If not, it only joins. `None`: on
+    /// loopback it may, and elsewhere it waits for `kuberaft form-cluster`.
+    pub may_form_cluster: Option<bool>,
     /// Authentication and the audit log.
     pub access: AccessSettings,
     /// Limits of transactions and of changes of members.
@@ -169,7 +170,7 @@ impl Default for NodeSettings {
             kubernetes: None,
             exit_with_parent: None,
             connections: ConnectionSettings::default(),
-            may_form_cluster: true,
+            may_form_cluster: None,
             access: AccessSettings::default(),
             rules: RuleSettings::default(),
             ports: PortOptions::default(),

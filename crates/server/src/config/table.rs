@@ -89,11 +89,12 @@ settings! {
     /// wait waits until an administrator adds it.
     Join("join") => choice("HOW", |s, v| s.node.join = Some(v)).under(CLUSTER),
 
-    /// Allow a node without data to form a new cluster (true or false)
+    /// Allow a node without data to form a new cluster (true or false) [default: true on loopback; elsewhere
+    /// the node waits for `kuberaft form-cluster`]
     ///
-    /// If false, the node only joins its peers' cluster, so that empty volumes never look like a healthy,
-    /// empty store. Cannot be used with --discovery kube.
-    FormCluster("form-cluster") => boolean(|s, v| s.node.may_form_cluster = v).default("true").under(CLUSTER),
+    /// Pass true only for a cluster's first start: with it, members that have lost their volumes form a healthy,
+    /// empty store. If false, the node only joins its peers' cluster; that cannot be used with --discovery kube.
+    FormCluster("form-cluster") => boolean(|s, v| s.node.may_form_cluster = Some(v)).under(CLUSTER),
 
     /// Repair damaged data from memory or from the other members
     ///

@@ -290,7 +290,9 @@ fn what_cannot_work_together_is_refused() {
 #[test]
 fn streams_and_keep_alive_can_be_set() {
     let further = |args: &str| load(args).unwrap();
-    assert!(further("").connections == ConnectionSettings::default() && further("").may_form_cluster);
+    assert!(
+        further("").connections == ConnectionSettings::default() && further("").may_form_cluster.is_none()
+    );
     let set = further("--streams-max=7 --stream-memory=1Gi --keepalive-interval=0 --keepalive-timeout=1.5s")
         .connections;
     assert_eq!((set.streams_max, set.stream_memory_bytes), (7, Some(1 << 30)));

@@ -35,6 +35,15 @@ pub struct DesiredAccess {
     pub(crate) passwords: BTreeMap<String, Password>,
 }
 
+impl DesiredAccess {
+    /// Lets the user `name`, which is declared without a password, keep the one that it has as `current`.
+    pub fn keep_password(&mut self, name: &str, current: &User) {
+        if let Some(user) = self.declaration.users.get_mut(name) {
+            user.password_hash = current.password_hash().cloned();
+        }
+    }
+}
+
 /// Root sees all users, roles and quotas. Any other user sees itself, its roles, and the quotas of the prefixes it may use.
 pub(crate) struct VisibleAccess {
     pub(crate) view: View,
