@@ -278,6 +278,7 @@ fn the_recorded_directories_of_feature_level_8_have_the_hash_of_their_etcd() {
     check_shadow("0.1.1/63e98ed1-shadow.tar.gz");
     check_shadow("0.1.2/f7ae5c32-shadow.tar.gz");
     check_shadow("0.1.3/30c8a0f1-shadow.tar.gz");
+    check_shadow("0.1.4/93a10ea7-shadow.tar.gz");
 }
 
 fn check_shadow(name: &str) {

@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kuberaft::client::Consistency;
+use kuberaft::raft::FEATURE_LEVEL;
+use kuberaft::types::FeatureLevel;
 use serde_json::{Value, json};
 
 use super::archive::{archived, archiver};
@@ -48,11 +50,9 @@ fn check(node: &Node) {
     }
 }
 
-fn until_level(cluster: &Cluster, level: u64) {
+fn until_level(cluster: &Cluster, level: FeatureLevel) {
     for node in &cluster.nodes {
-        until("the level has risen", || {
-            node.status().filter(|status| status.cluster_feature_level.0 == level)
-        });
+        until("the level has risen", || node.status().filter(|status| status.cluster_feature_level == level));
     }
 }
 
@@ -96,7 +96,7 @@ fn seen(cluster: &Cluster) -> (Value, Option<u64>, String) {
 #[test]
 fn values_take_less_space_and_come_back_unchanged_from_everywhere() {
     let plain = Cluster::start_with(1, &[SHORT_LOG[2], "--compress-values=false"]);
-    until_level(&plain, 11);
+    until_level(&plain, FEATURE_LEVEL);
     write(&plain);
     let (plain_bytes, expected) = (stored_bytes(&plain.nodes[0]), seen(&plain));
     assert!(frames(&plain.nodes[0].data().join("data/values")).is_empty());
@@ -104,7 +104,7 @@ fn values_take_less_space_and_come_back_unchanged_from_everywhere() {
 
     let mut cluster =
         Cluster::start_with(3, &[&SHORT_LOG[..], &["--value-memory=0", "--admit=anyone"]].concat());
-    until_level(&cluster, 11);
+    until_level(&cluster, FEATURE_LEVEL);
     let mut process = archiver(&cluster, &[]);
     archived(&cluster, 1, &[]);
     archived(&cluster, write(&cluster), &[]);
@@ -143,7 +143,7 @@ fn values_take_less_space_and_come_back_unchanged_from_everywhere() {
 #[test]
 fn flipped_bits_and_a_lost_file_of_compressed_values_are_repaired_at_the_same_size() {
     let mut cluster = Cluster::start_with(3, &[SHORT_LOG[2], "--value-memory=0"]);
-    until_level(&cluster, 11);
+    until_level(&cluster, FEATURE_LEVEL);
     write(&cluster);
     let node = &mut cluster.nodes[0];
     checkpointed(node);
@@ -176,7 +176,7 @@ fn flipped_bits_and_a_lost_file_of_compressed_values_are_repaired_at_the_same_si
 #[test]
 fn nothing_is_compressed_until_the_upgrade_is_finalized() {
     let mut cluster = Cluster::start_with(1, &[SHORT_LOG[2], "--feature-level=8"]);
-    until_level(&cluster, 8);
+    until_level(&cluster, FeatureLevel(8));
     cluster.nodes[0].stop();
     cluster.nodes[0].flags.retain(|flag| flag != "--feature-level=8");
     cluster.start_all();
@@ -197,7 +197,7 @@ fn nothing_is_compressed_until_the_upgrade_is_finalized() {
     };
     assert_eq!(formats(&mut cluster, "before"), ((false, 3), [false; 3]));
     cluster.insist(&["member", "finalize-upgrade"], &[]);
-    until_level(&cluster, 11);
+    until_level(&cluster, FEATURE_LEVEL);
     assert_eq!(formats(&mut cluster, "after"), ((true, 4), [true; 3]));
     check(&cluster.nodes[0]);
 }
@@ -205,7 +205,7 @@ fn nothing_is_compressed_until_the_upgrade_is_finalized() {
 #[test]
 fn a_new_data_directory_is_not_said_to_be_converted() {
     let mut cluster = Cluster::start_with(1, &[SHORT_LOG[2]]);
-    until_level(&cluster, 11);
+    until_level(&cluster, FEATURE_LEVEL);
     write(&cluster);
     let node = &mut cluster.nodes[0];
     checkpointed(node);
@@ -218,7 +218,7 @@ fn a_new_data_directory_is_not_said_to_be_converted() {
 fn a_quota_counts_the_bytes_that_were_put() {
     let cluster = Cluster::start_with(1, &["--quota-bytes=4MiB"]);
     let node = &cluster.nodes[0];
-    until_level(&cluster, 11);
+    until_level(&cluster, FEATURE_LEVEL);
     until("the quota is set", || {
         node.metric::<u64>("kuberaft_kv_quota_bytes").filter(|bytes| *bytes == 4 << 20)
     });

@@ -17,7 +17,7 @@ use super::released::converge;
 use crate::harness::{Cluster, Node, fail, is_quick, succeed};
 
 /// Add a folder here after recording it.
-const RECORDED: [&str; 12] = [
+const RECORDED: [&str; 13] = [
     "0.1.0/68e99d8-three-nodes",
     "0.1.0/format-7-three-nodes",
     "0.1.0/level-5-three-nodes",
@@ -30,6 +30,7 @@ const RECORDED: [&str; 12] = [
     "0.1.3/level-10-three-nodes",
     "0.1.3/30c8a0f1-three-nodes",
     "0.1.3/level-11-three-nodes",
+    "0.1.4/93a10ea7-three-nodes",
 ];
 const ROOT: &str = "--user=root:root-sesame";
 
@@ -43,6 +44,16 @@ struct Expected {
     exports: BTreeMap<u64, String>,
     /// The lines of `kuberaft NAME list`, by name.
     lists: BTreeMap<String, Value>,
+    /// Recorded from 0.1.4 on.
+    #[serde(default)]
+    keyed_writes: Vec<KeyedWrite>,
+}
+
+/// A command with an idempotency key, and what it printed.
+#[derive(Deserialize)]
+struct KeyedWrite {
+    words: Vec<String>,
+    response: Value,
 }
 
 struct Fixture {
@@ -102,7 +113,7 @@ impl Fixture {
         cluster
     }
 
-    /// Checks that the node serves what the release served.
+    /// Checks that the node serves what the release served, and remembers its outcomes.
     fn check(&self, node: &Node) {
         for (revision, expected) in &self.expected.exports {
             let found = sha256(&ask(node, &["export", &format!("--revision={revision}")]));
@@ -112,6 +123,12 @@ impl Fixture {
         let at = format!("--endpoints={}", node.client.address());
         assert!(fail(node.home(), &["export", &before, ROOT, &at], 1).contains("410 compacted"));
         self.check_lists(node);
+        for write in &self.expected.keyed_writes {
+            let words: Vec<_> =
+                write.words.iter().map(String::as_str).chain([&*at, "--timeout=30s"]).collect();
+            let retried: Value = serde_json::from_str(&succeed(node.home(), &words)).unwrap();
+            assert!(includes(&retried, &write.response), "node {}: {words:?} gave {retried}", node.name);
+        }
     }
 
     /// Checks all members, or only the one at `sample` in a quick run. Their state hashes are compared in any run.
@@ -218,6 +235,7 @@ fn the_recorded_followers_keep_their_phase_and_are_promoted() {
     check_follower("0.1.1/63e98ed1-follower.tar.gz");
     check_follower("0.1.2/f7ae5c32-follower.tar.gz");
     check_follower("0.1.3/30c8a0f1-follower.tar.gz");
+    check_follower("0.1.4/93a10ea7-follower.tar.gz");
 }
 
 fn check_follower(name: &str) {

@@ -1,4 +1,4 @@
-//! A running cluster of an earlier release is upgraded member by member, under load. `scripts/released` builds that release.
+//! A running cluster of an earlier release is upgraded and rolled back member by member, under load. `scripts/released` builds that release.
 
 use std::env;
 use std::process::Command;
@@ -78,6 +78,45 @@ fn a_cluster_of_a_release_is_upgraded_member_by_member_under_load() {
     converge(&cluster);
     declare_tenants(&cluster);
     check_tenants(&cluster);
+}
+
+#[test]
+#[ignore = "needs the build of the last release; scripts/test --long runs it"]
+fn a_rollback_under_load_keeps_every_write_and_its_outcome() {
+    let mut cluster = start_released(&[]);
+    let released_level = cluster.nodes[0].status().unwrap().feature_level;
+    until_level(&cluster, released_level);
+    let wrapper = cluster.nodes[0].wrapper.clone();
+    let load = Load::start(&Plan::new(&cluster));
+    // Each member leads after its restart, so each version leads the other.
+    let replace_all = |cluster: &mut Cluster, wrapper: &[String]| {
+        for at in 0..3 {
+            cluster.nodes[at].stop();
+            cluster.nodes[at].wrapper = wrapper.to_vec();
+            cluster.nodes[at].start();
+            cluster.ready();
+            cluster.insist(&["transfer-leader", "--to", &cluster.nodes[at].name], &["already"]);
+            load.progress(WRITES);
+        }
+    };
+    let leased = |cluster: &Cluster| {
+        request(&cluster.nodes[2], "PUT", "leased?ttl=3600s", "Idempotency-Key: once\r\n", "alive")
+    };
+    let levels = |cluster: &Cluster| {
+        let statuses = cluster.nodes.iter().map(|node| node.status().unwrap());
+        statuses.map(|status| (status.feature_level, status.cluster_feature_level)).collect::<Vec<_>>()
+    };
+
+    replace_all(&mut cluster, &[]);
+    assert_eq!(levels(&cluster), [(FEATURE_LEVEL, released_level); 3], "the upgrade is not final");
+    let first = leased(&cluster);
+    assert_eq!(first.0, 200, "{first:?}");
+
+    replace_all(&mut cluster, &wrapper);
+    assert_eq!(levels(&cluster), [(released_level, released_level); 3]);
+    load.stop().check(&cluster.nodes);
+    assert_eq!(leased(&cluster), first, "the outcome is remembered");
+    converge(&cluster);
 }
 
 /// The digests cover the history, so they differ if the versions apply a deletion or a compaction differently.
@@ -192,7 +231,6 @@ fn a_rollback_finds_all_that_was_written_meanwhile_in_the_formats_of_the_last_re
             node.stop();
         }
         node.wrapper.clear();
-        node.flags.push("--feature-level=1000".into());
         node.start();
         cluster.ready();
     }
@@ -207,7 +245,6 @@ fn a_rollback_finds_all_that_was_written_meanwhile_in_the_formats_of_the_last_re
     for at in 0..3 {
         let node = &mut cluster.nodes[at];
         node.stop();
-        node.flags.pop();
         node.wrapper.clone_from(&wrapper);
         node.start();
         cluster.ready();

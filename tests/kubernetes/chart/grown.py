@@ -14,8 +14,8 @@ from typing import Any
 from scaled import ROOT, Failed, Release, api_server, output, script, tool
 
 COMPONENTS = ("backup", "archive")
-# The charts 0.1.1 and 0.1.2. The latter creates the claims with a hook.
-RELEASED = ("63e98ed1", "f7ae5c32", "30c8a0f1")
+# The charts from 0.1.1 on. That of 0.1.2 creates the claims with a hook.
+RELEASED = ("63e98ed1", "f7ae5c32", "30c8a0f1", "93a10ea7")
 CLASS = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "elastic"},
          "provisioner": "example.org/none", "allowVolumeExpansion": True}
 PROTECTION = {"helm.sh/resource-policy": "keep", "kustomize.toolkit.fluxcd.io/prune": "disabled",

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from scaled import CHART, ROOT, Failed, Release, api_server, output, script, tool
 
-RELEASED = ("d7f9d58", "c044eec", "68e99d8", "542dbfd", "63e98ed1", "f7ae5c32", "30c8a0f1")
+RELEASED = ("d7f9d58", "c044eec", "68e99d8", "542dbfd", "63e98ed1", "f7ae5c32", "30c8a0f1", "93a10ea7")
 WAYS = {"plain": [], "bare": ["--no-hooks"]}
 # No later chart renders with the defaults of the first, so it is upgraded only as the manual says.
 NOT_REUSABLE = RELEASED[0]
