@@ -10,7 +10,11 @@ mod api_server;
 mod chart;
 mod etcd;
 mod events;
+mod examples;
 mod harness;
+// Clippy has nothing to say about a release's code. With planted bugs, some types have other fields, and no release is built that way.
+#[cfg(not(any(clippy, feature = "planted-bugs")))]
+mod libraries;
 mod parity;
 mod process;
 mod skipping;
