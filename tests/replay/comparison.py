@@ -7,13 +7,12 @@ from typing import Any
 
 # A server-sent event has its document behind a prefix.
 DOCUMENT = re.compile(r"(data: ?|)([{\[].*)", re.DOTALL)
-SHOWN_LINES_MAX = 12
 
 
 def differences(recorded: dict[str, Any], found: dict[str, Any]) -> list[str]:
     """Returns what has changed. A new JSON field or header is no change."""
     rest = {name: value for name, value in recorded.items() if name != "output"}
-    return [*changed_values(rest, found, ""), *changed_output(recorded["output"], found["output"])][:SHOWN_LINES_MAX]
+    return [*changed_values(rest, found, ""), *changed_output(recorded["output"], found["output"])]
 
 
 def changed_values(recorded: Any, found: Any, path: str) -> list[str]:

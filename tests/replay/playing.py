@@ -25,6 +25,8 @@ TRANSPORT_HEADERS = {"connection", "content-length", "date", "transfer-encoding"
 JSON_VALUE = r'"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*|true|false|\[[^\[\]]*\]'
 # These follow from timing, from random IDs, or from the version. As patterns.
 VARYING_FIELDS = ["cluster_id", "member_id", "node_id", r"\w*term", r"\w*index", r"\w*feature_level", "state_hash"]
+# A log index: it counts the cluster's own entries too.
+APPLIED_HEADER = "x-kuberaft-applied"
 # `await FILE TEXT` waits for the output of a command in the background.
 PRELUDE = 'set -o pipefail; await() { until grep -qs "$2" "$1"; do sleep 0.05; done; }\n'
 
@@ -117,6 +119,8 @@ class Stage:
             is_stream = response.getheader("content-type", "").startswith("text/event-stream")
             text = (first_change(response) if is_stream else response.read()).decode(errors="backslashreplace")
         kept = {name.lower(): value for name, value in response.getheaders() if name.lower() not in TRANSPORT_HEADERS}
+        if APPLIED_HEADER in kept:
+            kept[APPLIED_HEADER] = "0"
         return {"status": response.status, "headers": kept, "output": metric_shapes(text) if path == "/metrics" else text}
 
     def masked(self, text: str, step: Json) -> str:

@@ -1,10 +1,10 @@
-//! Tests that the command lines of the manual, the help texts and the chart parse, in this version and in every release.
+//! Tests that the command lines of the manual, the help texts and the chart parse, in this version and in the last release.
 //!
-//! `tests/fixtures/record-commands` records those of a release.
+//! `tests/fixtures/record-commands` records those of a release, and `tests/replay/excuses.toml` names those that may fail.
 
 mod extract;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
@@ -16,16 +16,11 @@ use super::arguments::{definition, match_arguments, without_empty_variables};
 use super::{Cli, CliError};
 use crate::plant::Planted;
 
-/// Add a release here after recording it.
-const RELEASES: [&str; 7] = [
-    "0.1.0/d7f9d58",
-    "0.1.0/c044eec",
-    "0.1.0/68e99d8",
-    "0.1.0/542dbfd",
-    "0.1.1/63e98ed1",
-    "0.1.2/f7ae5c32",
-    "0.1.3/30c8a0f1",
-];
+/// The last release, as `VERSION/COMMIT`.
+const RELEASE: &str = "0.1.4/93a10ea7";
+
+/// The fewest words that an excuse must quote. Fewer could be in any changelog.
+const QUOTE_WORDS_MIN: usize = 4;
 
 /// Values for a placeholder such as `ID` or `$before`. The flag has to accept one of them.
 const SAMPLES: [&str; 7] = ["1", "1s", "a:1", "00000000000000ab", "10s ago", "bash", "no-flush"];
@@ -90,35 +85,82 @@ fn is_placeholder(value: &str) -> bool {
     value.contains(['$', '{']) || value.split([':', '/']).any(is_name)
 }
 
-#[test]
-fn every_documented_command_line_parses() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut tables = vec![("this version", extract::table(root))];
-    for release in RELEASES {
-        let file = root.join(format!("tests/fixtures/{release}-commands.tsv"));
-        tables.push((release, fs::read_to_string(file).unwrap()));
+/// Returns the release's command lines that `excuses` allows to fail, or the first upgrade step that `changelog` lacks.
+fn excused_lines(excuses: &str, changelog: &str) -> Result<BTreeSet<String>, String> {
+    #[derive(serde::Deserialize)]
+    struct Excuse {
+        upgrade_step: String,
+        #[serde(default)]
+        commands: Vec<String>,
     }
-    // A moved file or a new layout must not switch the test off.
-    for source in ["README.md", "docs/", "k8s/", "systemd/", "tests/kubernetes/chart/golden/", "src/cli/"] {
-        assert!(tables[0].1.lines().any(|row| row.starts_with(source)), "no command line in {source}");
-    }
-    let mut distinct = BTreeMap::new();
-    for (version, table) in &tables {
-        assert!(table.lines().count() > 100, "{version} has too few command lines");
-        for (file, line) in table.lines().map(|row| row.split_once('\t').unwrap()) {
-            distinct.entry(line).or_insert((version, file));
+    let heading = concat!("\n## [", env!("CARGO_PKG_VERSION"), "]");
+    let section = changelog.split(heading).nth(1).and_then(|rest| rest.split("\n## ").next());
+    let section = section.unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
+    let tables: BTreeMap<String, Vec<Excuse>> = toml::from_str(excuses).unwrap();
+    let mut lines = BTreeSet::new();
+    for excuse in tables.into_values().flatten() {
+        let quote: Vec<_> = excuse.upgrade_step.split_whitespace().collect();
+        if quote.len() < QUOTE_WORDS_MIN || !section.contains(&quote.join(" ")) {
+            return Err(excuse.upgrade_step);
         }
+        lines.extend(excuse.commands);
     }
+    Ok(lines)
+}
+
+/// Returns the lines of a table that do not parse, each with its file and the error.
+fn refused_lines(table: &str) -> BTreeMap<String, String> {
+    assert!(table.lines().count() > 100, "too few command lines");
+    let files: BTreeMap<_, _> =
+        table.lines().map(|row| row.split_once('\t').unwrap()).map(|(file, line)| (line, file)).collect();
     let parser = LineParser::new();
-    let mut failures = Vec::new();
-    for (line, (version, file)) in distinct {
+    let mut refused = BTreeMap::new();
+    for (line, file) in files {
         let (kind, arguments) = line.split_once('\t').unwrap();
         let arguments: Vec<_> = arguments.split('\t').collect();
         if let Err(error) = parser.check(&arguments, kind == "Mention") {
-            failures.push(format!("{file} of {version}: kuberaft {}\n{error}", arguments.join(" ")));
+            refused.insert(arguments.join(" "), format!("{file}: {error}"));
         }
     }
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    refused
+}
+
+#[test]
+fn every_documented_command_line_parses() {
+    let table = extract::table(Path::new(env!("CARGO_MANIFEST_DIR")));
+    // A moved file or a new layout must not switch the test off.
+    for source in ["README.md", "docs/", "k8s/", "systemd/", "tests/kubernetes/chart/golden/", "src/cli/"] {
+        assert!(table.lines().any(|row| row.starts_with(source)), "no command line in {source}");
+    }
+    let refused = refused_lines(&table);
+    assert!(refused.is_empty(), "{refused:#?}");
+}
+
+#[test]
+fn the_command_lines_of_the_last_release_parse_or_have_an_upgrade_step() {
+    let read = |path: &str| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
+    let excused = excused_lines(&read("tests/replay/excuses.toml"), &read("CHANGELOG.md"))
+        .expect("an upgrade_step must quote this version's section of CHANGELOG.md");
+    let mut refused = refused_lines(&read(&format!("tests/fixtures/{RELEASE}-commands.tsv")));
+    for line in excused {
+        assert!(refused.remove(&line).is_some(), "`{line}` needs no excuse");
+    }
+    assert!(refused.is_empty(), "{refused:#?}\nto excuse them: commands = {:?}", refused.keys());
+}
+
+#[test]
+fn an_excuse_needs_its_upgrade_step_in_the_section_of_this_version() {
+    let changelog = concat!(
+        "# Changelog\n\n## [",
+        env!("CARGO_PKG_VERSION"),
+        "]\n### Changed\n- Pass `--new`\n  in its place.\n\n## [0.1.0]\n- This step is much older.\n"
+    );
+    let excused =
+        |quote| excused_lines(&format!("[[excuse]]\nupgrade_step = '{quote}'\ncommands = ['a']"), changelog);
+    assert_eq!(excused("Pass `--new` in its place"), Ok(["a".to_owned()].into()));
+    for quote in ["", "Pass", "This step is much older", "Pass `--other` in its place"] {
+        assert_eq!(excused(quote), Err(quote.to_owned()));
+    }
 }
 
 #[test]

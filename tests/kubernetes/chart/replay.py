@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Tests that this chart accepts what the chart of each release has accepted, from the same users and with the same result.
+"""Tests that this chart accepts what the chart of the last release has accepted, from the same users and with the same result.
 
-The recordings are tests/fixtures/VERSION/COMMIT-chart.tsv. Each use is replayed with Helm 3 and 4, and from each origin: on a
-release that this chart has made, and on one that a recorded chart has made. A difference fails unless uses.py excuses it, and so
-does an excuse without a difference. The API server runs on a loopback port, without controllers; see stage.py.
+The recording is tests/fixtures/VERSION/COMMIT-chart.tsv. Each use is replayed with Helm 3 and 4, and from both origins: on a
+release that this chart has made, and on one that the recorded chart has made. A difference fails unless
+tests/replay/excuses.toml allows it, and so does an excuse without a difference. The API server runs on a loopback port, without
+controllers; see stage.py.
 """
 
 import argparse
@@ -19,14 +20,16 @@ from typing import NamedTuple, TypeVar
 
 from harness import ROOT, Failed
 from harness.commands import output, tool
+from harness.excuses import read_excuses
 from harness.process import script
 from stage import Outcome, Scene, Stage, running
-from uses import EXCUSES, REGRESSIONS, THEN, USES
+from uses import EARLIER_CHARTS, REGRESSIONS, THEN, USES
 
 FIXTURES = ROOT / "tests/fixtures"
 HELMS = ("helm", "helm4")
 TODAY = "today"
-EXCUSED = {use: origins for excuse in EXCUSES for use, origins in excuse.uses.items()}
+RELEASED = "released"
+RECORDING = "*/*-chart.tsv"
 T = TypeVar("T")
 R = TypeVar("R")
 
@@ -50,15 +53,15 @@ def in_parallel(work: Callable[[T], R], items: Iterable[T]) -> list[R]:
         pool.shutdown(cancel_futures=True)
 
 
-def recorded_commits() -> dict[str, str]:
-    return {path.parent.name: path.name.removesuffix("-chart.tsv") for path in sorted(FIXTURES.glob("*/*-chart.tsv"))}
-
-
 def archive(commit: str) -> str:
     """Returns the path of a commit's chart, which it puts into the current directory."""
     path = Path(f"{commit}.tgz").resolve()
     output("git", "-C", ROOT, "archive", f"--output={path}", f"{commit}:charts")
     return str(path)
+
+
+def earlier_charts() -> dict[str, str]:
+    return {version: archive(commit) for version, commit in EARLIER_CHARTS.items()}
 
 
 def perform(stage: Stage, helm: str, steps: list[str], charts: dict[str, str], origin: str) -> list[tuple[str, Outcome]]:
@@ -80,8 +83,7 @@ def record(stage: Stage, commit: str, only: str) -> None:
     found = re.search(r"(?m)^version: (.+)$", output("git", "-C", ROOT, "show", f"{commit}:charts/kuberaft/Chart.yaml"))
     if not found:
         raise Failed(f"the chart of {commit} has no version")
-    charts = {version: archive(each) for version, each in (recorded_commits() | {found[1]: commit}).items()}
-    charts[TODAY] = charts[found[1]]
+    charts = earlier_charts() | {TODAY: archive(commit)}
     helms = {name: tool(name) for name in HELMS}
     path = FIXTURES / found[1] / f"{commit}-chart.tsv"
     recording = read(path) if only else {}
@@ -93,6 +95,8 @@ def record(stage: Stage, commit: str, only: str) -> None:
         for step, outcome in recording[use, helm]:
             verdict = "accepted" if outcome.is_accepted else "refused"
             lines.append("\t".join([use, helm, step, verdict, outcome.detail[:240].strip() or "-"]))
+    for earlier in FIXTURES.glob(RECORDING):
+        earlier.unlink()
     path.parent.mkdir(exist_ok=True)
     path.write_text("\n".join(lines) + "\n")
     print(f"wrote {path.relative_to(ROOT)}")
@@ -106,15 +110,15 @@ def read(path: Path) -> Recording:
     return recording
 
 
-def read_checked(version: str, commit: str) -> Recording:
+def read_checked(path: Path, commit: str) -> Recording:
     """No use can be added, changed or dropped without a new recording, which shows in the diff."""
-    recording = read(FIXTURES / version / f"{commit}-chart.tsv")
+    recording = read(path)
     for use in sorted(USES.keys() | {use for use, _ in recording}):
         for helm in HELMS:
             taken = recording[use, helm]
             is_complete = taken and (len(taken) == len(USES.get(use, [])) or not taken[-1][1].is_accepted)
             if not is_complete or [step for step, _ in taken] != USES.get(use, [])[:len(taken)]:
-                raise Failed(f"uses.py and the recording of {version} differ in '{use}'; run with --record {commit}")
+                raise Failed(f"uses.py and the recording differ in '{use}'; run with --record {commit}")
     return recording
 
 
@@ -122,76 +126,71 @@ def accepted(recording: Recording, run: Run) -> list[Outcome]:
     return [outcome for _, outcome in recording[run.use, run.helm] if outcome.is_accepted]
 
 
-def promised_steps(run: Run, recordings: dict[str, Recording]) -> list[str]:
-    return USES[run.use][:max(len(accepted(recording, run)) for recording in recordings.values())]
-
-
-def possible_runs(use: str, recordings: dict[str, Recording]) -> list[Run]:
-    """Leaves out the origins that cannot set the use's scene, and all but today's if there is none to set."""
+def possible_runs(use: str, recording: Recording) -> list[Run]:
+    """Leaves out the runs in which the release accepted no step after the scene, and its origin if there is no scene to set."""
     scene = USES[use].index(THEN)
-    runs = [Run(use, helm, origin) for helm in HELMS for origin in [TODAY, *recordings]]
-    runs = [run for run in runs if len(promised_steps(run, recordings)) > scene + 1]
-    return [run for run in runs if run.origin == TODAY or 0 < scene <= len(accepted(recordings[run.origin], run))]
+    runs = [Run(use, helm, origin) for helm in HELMS for origin in ([TODAY, RELEASED] if scene else [TODAY])]
+    return [run for run in runs if len(accepted(recording, run)) > scene + 1]
 
 
-def is_excused(run: Run) -> bool:
-    return run.use in EXCUSED and run.origin in (EXCUSED[run.use] or [run.origin])
-
-
-def sample(runs: list[Run]) -> list[Run]:
+def sample(runs: list[Run], excused: set[Run]) -> list[Run]:
     """Picks among a use's runs by its name, so that another use changes nothing. An excuse must show that it is needed."""
     use = runs[0].use
     number = zlib.crc32(use.encode())
     if use in REGRESSIONS:
         return [run for run in runs if run.helm == HELMS[number % len(HELMS)]]
-    runs = [run for run in runs if is_excused(run)] or runs
+    runs = [run for run in runs if run in excused] or runs
     return [runs[number % len(runs)]]
 
 
-def difference(run: Run, taken: list[tuple[str, Outcome]], recordings: dict[str, Recording]) -> tuple[int, str] | None:
-    """Returns the place of the first step that does less than with some release, and how."""
-    for place, (step, now) in enumerate(taken):
-        for version, recording in recordings.items():
-            for then in accepted(recording, run)[place:place + 1]:
-                # More claims may be left than before: chart 0.1.2 creates none with --no-hooks.
-                if not now.is_accepted or not set(then.detail.split()) <= set(now.detail.split()):
-                    result = f"leaves '{now.detail}' instead of '{then.detail}'" if now.is_accepted else f"fails: {now.detail}"
-                    return place, f"{version} accepts `{step}`, which {result}"
+def difference(taken: list[tuple[str, Outcome]], promised: list[Outcome]) -> tuple[int, str] | None:
+    """Returns the place of the first step that does less than with the release, and how."""
+    for place, ((step, now), then) in enumerate(zip(taken, promised, strict=False)):
+        # More claims may be left than before.
+        if not now.is_accepted or not set(then.detail.split()) <= set(now.detail.split()):
+            result = f"leaves '{now.detail}' instead of '{then.detail}'" if now.is_accepted else f"fails: {now.detail}"
+            return place, f"the release accepts `{step}`, which {result}"
     return None
 
 
 def replay(stage: Stage, arguments: argparse.Namespace) -> None:
-    commits = recorded_commits()
-    if not commits:
-        raise Failed(f"{FIXTURES} has no recording")
-    recordings = {version: read_checked(version, commit) for version, commit in commits.items()}
-    charts = {version: archive(commit) for version, commit in commits.items()}
-    charts[TODAY] = archive(arguments.chart) if arguments.chart else str(ROOT / "charts/kuberaft")
+    [path] = FIXTURES.glob(RECORDING)
+    commit = path.name.removesuffix("-chart.tsv")
+    recording = read_checked(path, commit)
+    today = archive(arguments.chart) if arguments.chart else str(ROOT / "charts/kuberaft")
+    charts = earlier_charts() | {RELEASED: archive(commit), TODAY: today}
     helms = {name: tool(name) for name in HELMS}
-    problems = [f"'{use}' is no use" for use in sorted((EXCUSED.keys() | REGRESSIONS) - USES.keys())]
+    possible = {use: possible_runs(use, recording) for use in USES}
+    excuses = read_excuses("chart")
+    excused = {Run(use, helm, origin) for use, origins in excuses.items() for origin in origins for helm in HELMS}
+    problems = [f"'{use}' is no use" for use in sorted(REGRESSIONS - USES.keys())]
+    for use, origins in excuses.items():
+        if not origins or set(origins) - {run.origin for run in possible.get(use, [])}:
+            problems.append(f"'{use}' is excused, but is not replayed from {origins}")
     runs = []
     for use in filter(re.compile(arguments.only).search, USES):
-        possible = possible_runs(use, recordings)
-        if use in EXCUSED and not any(map(is_excused, possible)):
-            problems.append(f"{use}: its excuse applies to no origin")
-        runs += sample(possible) if arguments.sample and possible else possible
+        runs += sample(possible[use], excused) if arguments.sample and possible[use] else possible[use]
     if not runs:
         raise Failed(f"no use matches '{arguments.only}'")
 
     def check(run: Run) -> str | None:
-        steps = promised_steps(run, recordings)
-        found = difference(run, perform(stage, helms[run.helm], steps, charts, run.origin), recordings)
-        if is_excused(run) and not found:
-            return "its excuse is not needed"
-        return None if not found or (is_excused(run) and found[0] == len(steps) - 1) else found[1]
+        promised = accepted(recording, run)
+        found = difference(perform(stage, helms[run.helm], USES[run.use][:len(promised)], charts, run.origin), promised)
+        if not found:
+            return "its excuse is not needed" if run in excused else None
+        place, how = found
+        # An excuse covers only the last step. An earlier refusal would leave the later steps untested.
+        if place < len(promised) - 1:
+            return how
+        return None if run in excused else f'{how}\n    to excuse it: chart."{run.use}" = ["{run.origin}"]'
 
     for run, problem in zip(runs, in_parallel(check, runs), strict=True):
         if problem:
             problems.append(f"{run.use} ({run.helm}, from {run.origin}): {problem}")
     if problems:
         raise Failed("\n".join([f"{len(problems)} problems", *problems]))
-    excused = sum(map(is_excused, runs))
-    print(f"ok: {len(runs) - excused} runs do what {' and '.join(commits)} did, and {excused} are excused")
+    count = len(excused.intersection(runs))
+    print(f"ok: {len(runs) - count} runs do what {path.parent.name} did, and {count} are excused")
 
 
 def main() -> None:

@@ -1,17 +1,17 @@
-"""The uses of the chart that replay.py records for each release, and the differences that it excuses.
+"""The uses of the chart that replay.py records for a release.
 
 A use is a list of steps. Those before THEN set the scene, so a replay also takes them with a released chart. A step is one of:
 
     USER: ARGUMENTS   Helm, run by one of stage.USERS. `install` and `upgrade` get the release's name and the chart, and
-                      `rollback` gets the name. `install@0.1.2` always takes that release's chart.
+                      `rollback` gets the name. `install@0.1.2` always takes that chart of EARLIER_CHARTS.
     run               What the controllers would do: binds the claims, and replaces the pods with ready ones.
     stall             The same for one pod, which does not become ready.
     grow              Expands the claims for backups and the archive, as with kubectl.
 """
 
-from typing import NamedTuple
-
 THEN = "then"
+# The commits of the charts with which a user of the last release may have begun.
+EARLIER_CHARTS = {"0.1.2": "f7ae5c32"}
 BOTH = "backup.enabled=true,archive.enabled=true"
 BUCKETS = "backup.objectStore.url=s3://bucket/backups,archive.objectStore.url=s3://bucket/archive"
 OFF = "backup.enabled=false,archive.enabled=false"
@@ -159,46 +159,5 @@ USES = {
     "a deployer without core Events": [THEN, install("persistence.enabled=false", "old-deployer")],
 }
 
-# These have broken once, so the sample replays each of them from every chart.
+# These have broken once, so the sample replays each of them from both origins.
 REGRESSIONS = {"backups move to a bucket", "the CA is renewed", "a plan of an image", "a tenant upgrades"}
-
-
-class Excuse(NamedTuple):
-    """Why today's chart refuses the last step of some uses. Each use has the origins from which it does; none means all."""
-
-    reason: str
-    uses: dict[str, tuple[str, ...]]
-
-
-EXCUSES = [
-    # Corrected wrong results.
-    Excuse("Helm reported success, but the rollout could never finish, a member was left out of it, or the cluster started "
-           "empty. The chart refuses these since 0.1.3, and skipChecks overrides that.",
-           {"the CA is replaced": (), "the peer port changes": (), "peers stop using TLS": (), "no value fits a request": (),
-            "maxMembers falls below the members": (), "the release is renamed": ()}),
-    Excuse("With 0.1.2, a new account stopped all rollouts. The cure is a kept account and RoleBinding, which Helm must read "
-           "in a plan, and which a rollback leaves behind.",
-           {"the account changes, and the rollback is undone": (), "a plan to change the account": ()}),
-    # No form serves both releases, so that of 0.1.3 stays. The upgrade notes name these.
-    Excuse("0.1.2 hides its claims from Helm in hooks, so they are missing with --no-hooks. As ordinary objects, they can "
-           "neither shrink in a rollback, nor return to the release in one.",
-           {"a rollback after the claims have grown": ("today", "0.1.3"), "backups are added, and the rollback is undone": (),
-            "a rollback with backups is undone": ("0.1.2",)}),
-    Excuse("A Role covers Events in one group. The role `admin` can grant only the core one, so installs use that.",
-           {"a deployer without core Events": ()}),
-    Excuse("The StatefulSet of 0.1.3 does not record what its revision has, so the upgrade from it must read other objects. "
-           "These steps failed with 0.1.3 too, and work from the next upgrade on.",
-           {"a plan with an account of the user": ("0.1.3",), "a plan to end token reviews": ("0.1.3",),
-            "a plan without the right to read pods": ("0.1.3",)}),
-    Excuse("Nor does it record whether a claim's manifest states a class, which Helm 3 then tries to remove. Stating it on a "
-           "guess would break the rollback instead. This step failed with 0.1.3 too.",
-           {"the class of the backups is forgotten": ("0.1.3",)}),
-    # The price of a repair. The upgrade notes name these too.
-    Excuse("A revision that has turned backups off must keep their claim, or its own rollback fails. So it cannot be reached "
-           "by a rollback from a revision that never had the claim.",
-           {"backups come and go, and the rollback is undone": ()}),
-    Excuse("The transition from the Role of 0.1.2 must end, and the role `admin` cannot grant its Events again afterwards. "
-           "Helm fails on the Role, but restores the StatefulSet.",
-           {"a tenant upgrades twice": ("0.1.2",), "a tenant rolls back over two finished upgrades": ("0.1.2",),
-            "a tenant upgrades what began with 0.1.2": ("today", "0.1.3")}),
-]
