@@ -12,7 +12,7 @@ updates:
     directories: [/, /fuzz, /tests/etcd/clients/rust]
     schedule:
       interval: weekly
-    # Types of some dependencies are in the released API, so a new major version needs a decision.
+    # Types of some dependencies are in the libraries' API, so a new major version needs a decision.
     versioning-strategy: lockfile-only
     allow:
       - dependency-type: all

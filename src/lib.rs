@@ -43,7 +43,7 @@
 //! # Ok::<(), kuberaft_raft::SettingsError>(())
 //! ```
 //!
-//! All other modules are internals and hidden from these pages, but their paths stay valid. `ARCHITECTURE.md` shows which
+//! All other modules are internals and hidden from these pages, and can change in any release. `ARCHITECTURE.md` shows which
 //! crate holds which.
 
 #[doc(hidden)]
