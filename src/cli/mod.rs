@@ -107,7 +107,7 @@ struct Cli {
 /// Scripts parse the first line. A test holds the others to the table that the upgrade notes go by.
 const VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION"),
-    "\nfeature level: 11\ndata directory format: 10\nbackup format: 4\narchived log format: 2"
+    "\nfeature level: 12\ndata directory format: 10\nbackup format: 4\narchived log format: 2"
 );
 
 const EXIT_CODES: &str =

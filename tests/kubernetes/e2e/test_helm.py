@@ -18,8 +18,8 @@ from .rows import expect
 from .test_pods import wipe
 from .test_upgrade import images, is_rolled_out
 
-RELEASED = "30c8a0f1"
-RELEASED_LEVEL = 10
+RELEASED = "93a10ea7"
+RELEASED_LEVEL = 11
 TEST_LEVEL = 1000
 HERE = Path(__file__).parent
 
