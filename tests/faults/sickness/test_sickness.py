@@ -64,8 +64,8 @@ def ending_watches(t: Trial, sick: int, well: int, fault: contextlib.AbstractCon
     """Checks a follower's watches during and after the fault. The block runs once those that require a leader have ended."""
     client = t.cluster.clients[sick]
     path = f"/v1/watch?key=load&since={t.status(sick)['revision']}"
-    plain = Stream(client, path, {})
-    strict = Stream(client, path, {"hasleader": "true"})
+    plain = Stream(client, path, {"hasleader": "false"})
+    strict = Stream(client, path, {})
     etcd = Stream(client, "/v3/watch", {"Grpc-Metadata-hasleader": "true"}, etcd_json(create_request={"key": b"load"}))
     with t.writing(well):
         t.until("the watches deliver", lambda: plain.revisions() and strict.revisions() and '"events"' in etcd.text)

@@ -1,6 +1,6 @@
 //! Two stores never both pass for the current one, and no fence is forgotten without a word.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use serde_json::json;
@@ -62,6 +62,20 @@ fn an_old_primary_and_its_second_standby_confirm_no_read_no_lease_and_no_watch()
     run(&chained, "get k --timeout=1s", 1);
     run(&old, "follow fence --lift --yes", 0);
     until("the standby serves again", || other.command(&["get", "k"]).status.success().then_some(()));
+}
+
+#[test]
+fn a_plain_watch_ends_at_a_standby_that_has_lost_its_source() {
+    let mut source = Cluster::start_with(1, &[STEADY]);
+    let standby = follower_of(&source.nodes[0].client, 1, &[]);
+    let mut stream = TcpStream::connect(&standby.addresses()[0]).unwrap();
+    stream.set_read_timeout(Some(std::time::Duration::from_secs(30))).unwrap();
+    stream.write_all(b"GET /v1/watch HTTP/1.0\r\nX-Kuberaft-Progress-Interval: 1\r\n\r\n").unwrap();
+    let mut events =
+        BufReader::new(stream).lines().map(Result::unwrap).filter(|line| line.starts_with("event: "));
+    assert_eq!(events.by_ref().take(2).collect::<Vec<_>>(), ["event: progress"; 2]);
+    source.nodes[0].kill();
+    assert_eq!(events.take(10).last().unwrap(), "event: no_leader");
 }
 
 #[test]

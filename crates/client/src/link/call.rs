@@ -174,8 +174,10 @@ impl Call<'_> {
         if self.extend_for(request.body(), attempt) {
             request = build(attempt.respond_by)?;
         }
-        if attempt.requires_leader {
-            request.headers_mut().insert("hasleader", HeaderValue::from_static("true"));
+        if self.kind == RequestKind::Watch {
+            // A watch that falls back to a member without a leader reports the outage itself, and wants that member's history.
+            let requires_leader = if attempt.requires_leader { "true" } else { "false" };
+            request.headers_mut().insert("hasleader", HeaderValue::from_static(requires_leader));
         }
         Ok((channel, request))
     }

@@ -3,6 +3,8 @@
 //! Each revision is one event, whose id is the revision. A client that comes back with `Last-Event-ID` misses nothing,
 //! unless the history was compacted or its permission was revoked. Without changes, an event of type `progress` moves the id forward. Changes that wait
 //! for a slow client have a share of the memory for answers.
+//!
+//! A member without a leader would miss changes unnoticed, so its watches end with `no_leader`, unless they have `hasleader: false`.
 
 use std::collections::VecDeque;
 use std::future::ready;
@@ -22,6 +24,7 @@ use super::query::Parameters;
 use super::txn::entry;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::SMALL_BYTES;
+use crate::api::request::leader::{has_leader_header, while_led};
 use crate::client::internal::{X_CLUSTER, X_CONTINUES, X_PROGRESS};
 use crate::client::wire::{ChangeEntry, Text, X_REVISION};
 use crate::kv::{Keys, RowChange};
@@ -56,22 +59,30 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
         call.service.health().check_current()?;
     }
     let watch = call.service.watches().watch(&call.permit, keys, since, call.time(None).deadline()).await?;
-    // A client whose connection breaks before the first change knows from where to continue, too.
-    let begin = stream::once(ready(progress(&watch)));
+    let hasleader = has_leader_header(request.headers()).then_some(call.terms.requires_leader);
     let feed = EventFeed {
         service: Arc::clone(&call.service),
         watch,
         interval,
+        hasleader,
         stop_notice: call.service.oversight.stop_notice(),
         changes: VecDeque::new(),
         is_within_event: false,
         has_ended: false,
         share: Share::default(),
     };
-    let headers = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-cache")];
+    // A client whose connection breaks before the first change knows from where to continue, too.
+    let begin = stream::once(ready(feed.heartbeat()));
+    let headers = [(header::CONTENT_TYPE, "text/event-stream")];
     let pieces = begin.map(Ok).chain(stream::try_unfold(Box::new(feed), |mut feed| async move {
         Ok::<_, RequestError>(feed.next().await?.map(|piece| (piece, feed)))
     }));
+    let mut body = Body::from_stream(pieces);
+    if hasleader.is_none() {
+        // Unlike with `hasleader: true`, it is not refused on arrival. That would fail a watch that begins during an election,
+        // and a browser's `EventSource` never reconnects after an error status.
+        body = while_led(body, Arc::clone(&call.service));
+    }
     let replica = call.service.handle()?;
     let source = replica.access().access().follow().link.as_ref().map(|link| link.cluster_id);
     let origin = [
@@ -79,8 +90,7 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
         (X_CONTINUES, source.map_or_else(|| "none".to_owned(), |id| id.to_string())),
         (X_REVISION, replica.summary().revision.to_string()),
     ];
-    Ok((headers, origin, asked_interval.map(|asked| [(X_PROGRESS, asked)]), Body::from_stream(pieces))
-        .into_response())
+    Ok((headers, origin, asked_interval.map(|asked| [(X_PROGRESS, asked)]), body).into_response())
 }
 
 fn parse_interval(seconds: &HeaderValue) -> Result<Duration, Problem> {
@@ -99,6 +109,8 @@ struct EventFeed {
     service: Arc<Service>,
     watch: Watch,
     interval: Duration,
+    /// The request's header of that name.
+    hasleader: Option<bool>,
     stop_notice: tokio::sync::watch::Receiver<()>,
     /// What is left of the last delivery.
     changes: VecDeque<RowChange>,
@@ -122,7 +134,7 @@ impl EventFeed {
                 Ok(()) = self.stop_notice.changed() => return Ok(Some(progress(&self.watch))),
             };
             match delivered {
-                Err(_elapsed) => return Ok(Some(progress(&self.watch))),
+                Err(_elapsed) => return Ok(Some(self.after_silence().await)),
                 Ok(Ok(None)) => {
                     // The node stops. The client resumes elsewhere after this id, which must not be compacted by then.
                     self.has_ended = true;
@@ -137,15 +149,38 @@ impl EventFeed {
                         // A new request will do, as after authentication was enabled.
                         _ => return Ok(None),
                     };
-                    return Ok(Some(
-                        format!("event: {kind}\ndata: {}\n\n", error.to_string().replace(['\n', '\r'], " "))
-                            .into(),
-                    ));
+                    return Ok(Some(last_event(kind, &error)));
                 }
             }
         }
         let count = self.load().await?;
         Ok(Some(self.encode(count)))
+    }
+
+    /// Returns what follows an interval without changes.
+    async fn after_silence(&mut self) -> Vec<u8> {
+        // A secondary that has lost its source is as quiet as one whose source has no changes. `hasleader` asks only about
+        // the leader, and kuberaft's clients send it with an interval that would put too much load on the source.
+        if self.hasleader.is_none() {
+            let deadline = Instant::now() + self.service.settings.request_timeout;
+            if let Err(error) = self.service.following().check_source(deadline).await {
+                self.has_ended = true;
+                return last_event("no_leader", &error);
+            }
+        }
+        self.heartbeat()
+    }
+
+    /// Returns a `progress` event, which clients take for a sign that they are up to date. A member that cannot know that
+    /// sends only the id, which dispatches no event and still tells the client where to resume.
+    fn heartbeat(&self) -> Vec<u8> {
+        let health = self.service.health();
+        let accepts_stale = self.hasleader == Some(false);
+        if accepts_stale || health.has_leader() && health.check_current().is_ok() {
+            progress(&self.watch)
+        } else {
+            format!("id: {}\n\n", self.watch.through()).into()
+        }
     }
 
     /// Waits for the memory of the next changes, and loads them. Returns how many they are.
@@ -188,6 +223,10 @@ impl EventFeed {
         text.shrink_to_fit();
         text
     }
+}
+
+fn last_event(kind: &str, error: &RequestError) -> Vec<u8> {
+    format!("event: {kind}\ndata: {}\n\n", error.to_string().replace(['\n', '\r'], " ")).into()
 }
 
 fn progress(watch: &Watch) -> Vec<u8> {

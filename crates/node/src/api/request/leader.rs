@@ -7,6 +7,7 @@ use axum::http::HeaderMap;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
+use super::headers::any_of;
 use super::operation::RequestKind;
 use crate::service::{ErrorCode, RequestError, Service};
 
@@ -36,6 +37,11 @@ pub(in crate::api) fn check_leader(
         return Err(RequestError::new(ErrorCode::NoLeader, "no leader is known at this node"));
     }
     Ok(is_required)
+}
+
+/// Returns whether the request says `hasleader: true` or `hasleader: false`, instead of leaving it to the route.
+pub(in crate::api) fn has_leader_header(headers: &HeaderMap) -> bool {
+    any_of(headers, &NAMES).is_some()
 }
 
 /// Ends server-sent events with an event of type `no_leader` when the node has lost its leader.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::{FollowHost, FollowSource};
 use kuberaft_backup::internal::foreign_fence;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::forwarding::unavailable;
 use super::{FollowOps, Follower};
@@ -68,6 +68,15 @@ impl FollowOps {
             self.local.handle().is_ok_and(|replica| replica.access().access().follow().following().is_none())
         };
         request.at != Revision(0) || asks_only_for_revision && shows_its_fence()
+    }
+
+    /// Fails if this cluster follows a source, and cannot catch up with it by `deadline`.
+    pub(crate) async fn check_source(&self, deadline: Instant) -> Result<(), RequestError> {
+        if self.local.handle()?.access().access().follow().following().is_none() {
+            return Ok(());
+        }
+        // The box keeps the future of each watch small.
+        Box::pin(self.current(deadline)).await.map(drop)
     }
 
     /// Fails if `state` may lack writes that another cluster has acknowledged.

@@ -37,6 +37,10 @@ impl TestServer {
         self.replica.status.write().unwrap().leader = None;
     }
 
+    fn regain_leader(&self) {
+        self.replica.status.write().unwrap().leader = Some(NodeId(1));
+    }
+
     /// Sends a request. `line` may be followed by headers.
     async fn open(&self, line: &str, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.addr).await.unwrap();
@@ -252,6 +256,40 @@ async fn every_request_that_requires_a_leader_fails_without_one() {
     assert_eq!(server.call("GET", stale, &["hasleader: yes"], &[]).await.code(400), "bad_request");
     assert!(read_reply(&mut events).await.text().contains("event: no_leader\n"));
     assert!(read_reply(&mut lines).await.text().contains("etcdserver: no leader"));
+}
+
+#[tokio::test]
+async fn a_plain_watch_ends_without_a_leader_and_one_that_accepts_that_stays() {
+    let server = TestServer::start().await;
+    server.call("PUT", "/v1/kv/a", &[], b"old").await;
+    let mut staying = server.open("GET /v1/watch HTTP/1.0\r\nhasleader: false", "").await;
+    let mut of_etcd = server.open("POST /v3/watch HTTP/1.0", WATCH).await;
+    let mut early = server.open("GET /v1/watch HTTP/1.0", "").await;
+    server.has_watchers(3).await;
+    server.lose_leader();
+    let mut late = server.open("GET /v1/watch?since=1 HTTP/1.0\r\nX-Kuberaft-Progress-Interval: 1", "").await;
+    assert!(read_reply(&mut early).await.text().contains("event: no_leader\n"));
+    // It gets the history and where to resume, but nothing that suggests that it is up to date.
+    let late = read_reply(&mut late).await;
+    let events: Vec<_> = late.text().lines().filter_map(|line| line.strip_prefix("event: ")).collect();
+    assert_eq!(events, ["changes", "no_leader"]);
+    assert!(late.text().starts_with("id: 1\n\n"), "{}", late.text());
+
+    server.regain_leader();
+    server.call("PUT", "/v1/kv/a", &[], b"new").await;
+    read_until(&mut staying, "\"new\"").await;
+    read_until(&mut of_etcd, "\"bmV3\"").await;
+}
+
+#[tokio::test]
+async fn a_plain_watch_may_begin_during_an_election() {
+    let server = TestServer::start().await;
+    server.lose_leader();
+    let mut watch = server.open("GET /v1/watch HTTP/1.0", "").await;
+    read_until(&mut watch, "id: 1\n\n").await;
+    server.regain_leader();
+    server.call("PUT", "/v1/kv/a", &[], b"new").await;
+    read_until(&mut watch, "\"new\"").await;
 }
 
 #[tokio::test]
