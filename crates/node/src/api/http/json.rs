@@ -102,8 +102,7 @@ pub(super) fn encode(body: &impl Serialize) -> Vec<u8> {
 }
 
 fn answer(body: Body) -> Response<Body> {
-    let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
-    (headers, body).into_response()
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 /// Reads a request's body. If it is not empty, its `Content-Type` must be JSON, which no form of a web page has.

@@ -39,10 +39,6 @@ pub(super) fn unknown_path(request: &Request) -> HttpResult {
 }
 
 pub(super) fn file(kind: &'static str, content: &'static str) -> Response<Body> {
-    let headers = [
-        (header::CONTENT_TYPE, kind),
-        (header::CONTENT_SECURITY_POLICY, PAGE_POLICY),
-        (header::CACHE_CONTROL, "no-cache"),
-    ];
+    let headers = [(header::CONTENT_TYPE, kind), (header::CONTENT_SECURITY_POLICY, PAGE_POLICY)];
     (headers, content).into_response()
 }

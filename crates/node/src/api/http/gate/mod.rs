@@ -29,6 +29,7 @@ use crate::service::RequestError;
 use crate::tls::Acceptor;
 
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
+const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 const SAME_ORIGIN: HeaderValue = HeaderValue::from_static("same-origin");
 const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 /// Where a request comes from, as browsers say it (W3C, Fetch Metadata). No script can set it.
@@ -99,6 +100,12 @@ impl Gate {
         if request.uri().path() == "/set" && is_browser_of_unknown_site(request) {
             return Err(Problem::cross_site());
         }
+        // After an error, a browser discards the prefetch, and asks again if the user does open the address.
+        if request.uri().path() == "/set" && is_prefetch(request.headers()) {
+            return Err(Problem::bad_request(
+                "`/set` writes, so it cannot be prefetched: nothing was changed",
+            ));
+        }
         Ok(())
     }
 
@@ -108,7 +115,7 @@ impl Gate {
     }
 }
 
-/// What each answer says to browsers: take it for what it is called, and show it to no other origin.
+/// What each answer says to browsers and caches: take it for what it is called, show it to no other origin, and keep no copy.
 ///
 /// gRPC responses skip this, because no browser or cache reads them and each header takes time to encode. For the same reason
 /// the HTTP library adds no date in HTTP/2, so that is done here.
@@ -116,6 +123,8 @@ pub(super) fn seal(mut response: Response<Body>, version: Version) -> Response<B
     let headers = response.headers_mut();
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);
+    // Without exception: a cached 404 is as stale as a cached value, and the web UI's files change with an upgrade.
+    headers.insert(header::CACHE_CONTROL, NO_STORE);
     if version == Version::HTTP_2 {
         let date = httpdate::fmt_http_date(SystemTime::now());
         headers.insert(header::DATE, date.try_into().expect("a date is ASCII"));
@@ -237,6 +246,16 @@ fn is_cross_site(headers: &HeaderMap, host: Option<&Authority>) -> bool {
         let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
         origin.is_none_or(|(_, origin)| host.is_none_or(|host| !host.as_str().eq_ignore_ascii_case(origin)))
     })
+}
+
+/// Whether a request is for an address that the user has not opened yet.
+fn is_prefetch(headers: &HeaderMap) -> bool {
+    /// The standard header (WHATWG Fetch), its substitute for scripts, and those of older Chrome, Safari and Firefox.
+    const NAMES: [&str; 5] = ["sec-purpose", "x-sec-purpose", "purpose", "x-purpose", "x-moz"];
+    const PURPOSES: [&[u8]; 4] = [b"prefetch", b"prerender", b"preview", b"instant"];
+    let values = NAMES.iter().flat_map(|name| headers.get_all(*name));
+    let mut tokens = values.flat_map(|value| value.as_bytes().split(|byte| b",;".contains(byte)));
+    tokens.any(|token| PURPOSES.iter().any(|purpose| token.trim_ascii().eq_ignore_ascii_case(purpose)))
 }
 
 /// Whether a browser asks by GET and does not say for which page. Browsers say it only to addresses that they trust

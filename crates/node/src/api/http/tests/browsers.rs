@@ -126,6 +126,51 @@ async fn a_page_of_another_site_changes_nothing() {
 }
 
 #[tokio::test]
+async fn a_prefetch_or_a_head_of_set_writes_nothing() {
+    let server = TestServer::start().await;
+    let target = "/set?key=a&value=b";
+    for header in [
+        "Sec-Purpose: prefetch",
+        "Sec-Purpose: prefetch;prerender",
+        "Sec-Purpose: other, prefetch;anonymous-client-ip",
+        "X-Sec-Purpose: prefetch",
+        "Purpose: Prefetch",
+        "X-Purpose: preview",
+        "X-Moz: prefetch",
+    ] {
+        for method in ["GET", "POST"] {
+            let reply = server.call(method, target, &[header, "Sec-Fetch-Site: none"], &[]).await;
+            assert_eq!(reply.code(400), "bad_request", "{method} {header}");
+        }
+        assert_eq!(server.call("GET", "/ui", &[header], &[]).await.status, 200);
+    }
+    assert_eq!(server.call("HEAD", target, &[], &[]).await.status, 405);
+    assert_eq!(server.replica.proposals.load(std::sync::atomic::Ordering::SeqCst), 0);
+    assert_eq!(server.call("GET", target, &["Purpose: deployment"], &[]).await.status, 200);
+}
+
+#[tokio::test]
+async fn no_response_may_be_cached() {
+    let server = TestServer::start().await;
+    for (method, target, headers, status) in [
+        ("GET", "/set?key=a&value=b", &[][..], 200),
+        ("GET", "/get?key=a", &[], 200),
+        ("GET", "/v1/kv/a", &[], 200),
+        ("GET", "/v1/kv/missing", &[], 404),
+        ("GET", "/v1/kv", &["Accept: application/x-ndjson"], 200),
+        ("HEAD", "/v1/watch", &[], 200),
+        ("HEAD", "/v1/events", &[], 200),
+        ("GET", "/readyz", &[], 200),
+        ("GET", "/metrics", &[], 200),
+        ("POST", "/v3/maintenance/status", &[], 200),
+        ("PUT", "/v1/kv/a", &["Origin: null"], 403),
+    ] {
+        let reply = server.call(method, target, headers, &[]).await;
+        assert_eq!((reply.status, reply.header("cache-control")), (status, Some("no-store")), "{target}");
+    }
+}
+
+#[tokio::test]
 async fn json_must_be_called_json() {
     let server = TestServer::start().await;
     let body = br#"{"to":"kuberaft-1"}"#;
