@@ -2,6 +2,7 @@
 
 use axum::extract::Request;
 
+use super::cursor::ListingId;
 use super::json::json_held;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
@@ -43,18 +44,23 @@ pub(super) async fn sizes(call: &Call, request: Request) -> HttpResult {
 }
 
 pub(super) async fn changes(call: &Call, request: Request) -> HttpResult {
-    let parameters =
-        Parameters::parse(request.uri().query(), &["prefix", "deleted", "last", "cursor", "timeout"])?;
+    let known = ["prefix", "deleted", "since", "last", "cursor", "timeout"];
+    let parameters = Parameters::parse(request.uri().query(), &known)?;
     let deadline = call.time(parameters.timeout).deadline();
-    let from = match (parameters.last, parameters.cursor) {
-        (Some(_), Some(_)) => return Err(Problem::bad_request("`last` and `cursor` are mutually exclusive")),
-        (Some(count), None) => ChangesFrom::Last(count),
-        (None, cursor) => cursor.map_or(ChangesFrom::Oldest, ChangesFrom::Cursor),
+    let prefix = parameters.prefix.unwrap_or_default();
+    let only_deletes = parameters.only_deletes;
+    let listing = ListingId::of(&[("prefix", Some(&prefix)), ("deleted", only_deletes.then_some(b""))]);
+    let from = match (parameters.since, parameters.last, parameters.cursor) {
+        (None, None, None) => ChangesFrom::Oldest,
+        (Some(revision), None, None) => ChangeQuery::after(revision),
+        (None, Some(count), None) => ChangesFrom::Last(count),
+        (None, None, Some(cursor)) => {
+            ChangesFrom::Cursor(listing.position(&call.service, &cursor)?.to_owned())
+        }
+        _ => return Err(Problem::bad_request("`since`, `last` and `cursor` are mutually exclusive")),
     };
-    let query = ChangeQuery {
-        prefix: parameters.prefix.unwrap_or_default(),
-        only_deletes: parameters.only_deletes,
-        from,
-    };
-    json_held(call, &call.service.keys().changes(&call.permit, query, deadline).await?, deadline).await
+    let query = ChangeQuery { prefix, only_deletes, from };
+    let mut page = call.service.keys().changes(&call.permit, query, deadline).await?;
+    page.cursor = page.cursor.map(|position| listing.cursor(&call.service, position));
+    json_held(call, &page, deadline).await
 }

@@ -6,6 +6,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use serde::Serialize;
 
+use super::cursor::ListingId;
 use super::json::json_held;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
@@ -49,10 +50,15 @@ pub(super) async fn folders(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &known)?;
     let deadline = call.time(parameters.timeout).deadline();
     let prefix = parameters.prefix.unwrap_or_default();
-    let from = parameters.cursor.map_or_else(|| Ok(prefix.clone()), |cursor| first_key(&cursor, &prefix))?;
+    let depth = parameters.depth.unwrap_or(1);
+    let listing = ListingId::of(&[("prefix", Some(&prefix)), ("depth", Some(&depth.to_be_bytes()))]);
+    let from = match &parameters.cursor {
+        Some(cursor) => first_key(listing.position(&call.service, cursor)?, &prefix)?,
+        None => prefix.clone(),
+    };
     let limit = parameters.limit.unwrap_or(PAGE_ENTRIES).min(PAGE_ENTRIES_MAX);
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let depth = usize::try_from(parameters.depth.unwrap_or(1)).unwrap_or(usize::MAX);
+    let depth = usize::try_from(depth).unwrap_or(usize::MAX);
     let page = call
         .service
         .keys()
@@ -65,12 +71,12 @@ pub(super) async fn folders(call: &Call, request: Request) -> HttpResult {
         count: page.count,
         folders: page.folders.into_iter().map(folder).collect(),
         keys: page.rows.into_iter().map(key).collect(),
-        cursor: page.next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
+        cursor: page.next.map(|key| listing.cursor(&call.service, BASE64_URL_SAFE_NO_PAD.encode(key))),
     };
     json_held(call, &report, deadline).await
 }
 
-/// Decodes a cursor. It holds no revision, so a page can be refreshed for as long as someone looks at it.
+/// Decodes a cursor's position. It holds no revision, so a page can be refreshed for as long as someone looks at it.
 fn first_key(cursor: &str, prefix: &[u8]) -> Result<Bytes, Problem> {
     let key = BASE64_URL_SAFE_NO_PAD.decode(cursor).ok().filter(|key| key.starts_with(prefix));
     key.map(Bytes::from)

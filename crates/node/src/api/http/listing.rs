@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use tokio::time::Instant;
 
+use super::cursor::ListingId;
 use super::json::{encode, encoded_body, json, json_within, reserve_for};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
@@ -58,7 +59,9 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
         keys_only: parameters.keys_only,
         count_only: parameters.count_only,
     };
-    let cursor = parameters.cursor.map(|cursor| Cursor::parse(&cursor, &selection.prefix)).transpose()?;
+    let listing = selection.id();
+    let parse = |cursor: String| Cursor::parse(listing.position(&call.service, &cursor)?, &selection.prefix);
+    let cursor = parameters.cursor.map(parse).transpose()?;
     let from = match (cursor, parameters.revision) {
         (Some(_), Some(_)) => {
             return Err(Problem::bad_request("a cursor already includes its revision: omit `revision`"));
@@ -75,11 +78,7 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
     let (consistency, deadline) = (parameters.consistency, time.deadline());
     let mut first = selection.read(&call.service, &from, limit, consistency, deadline).await?;
     if are_lines {
-        let headers = [
-            (header::CONTENT_TYPE, LINES.to_owned()),
-            (header::CACHE_CONTROL, "no-store".to_owned()),
-            (X_REVISION, first.revision.to_string()),
-        ];
+        let headers = [(header::CONTENT_TYPE, LINES.to_owned()), (X_REVISION, first.revision.to_string())];
         let lines = Lines {
             service: Arc::clone(&call.service),
             selection,
@@ -104,7 +103,7 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
         revision: first.revision,
         count: first.count,
         keys: first.rows.iter().map(|row| entry(row, selection.keys_only)).collect(),
-        cursor: first.next.as_ref().map(Cursor::encode),
+        cursor: first.next.map(|next| listing.cursor(&call.service, next.encode())),
     };
     json_within(&call.service, &selection.permit, &page, share, deadline).await
 }
@@ -140,6 +139,15 @@ struct FoundPage {
 }
 
 impl Selection {
+    fn id(&self) -> ListingId {
+        ListingId::of(&[
+            ("prefix", Some(&self.prefix)),
+            ("start", Some(&self.start)),
+            ("end", self.end.as_deref()),
+            ("descending", self.is_descending.then_some(b"")),
+        ])
+    }
+
     /// The keys that are left behind `cursor`.
     fn keys_after(&self, cursor: &Cursor) -> Keys {
         let whole = Keys::prefix(&self.prefix);

@@ -9,6 +9,7 @@ mod authority;
 mod buffers;
 mod cluster;
 mod compact;
+mod cursor;
 mod declaration;
 mod diagnosis;
 mod elections;

@@ -45,6 +45,11 @@ impl KeyOps {
 }
 
 impl ChangeQuery {
+    /// Returns the position of the first change after `revision`.
+    pub(crate) fn after(revision: Revision) -> ChangesFrom {
+        ChangesFrom::Cursor(format!("{}.0", revision.0.saturating_add(1)))
+    }
+
     /// The page is incomplete if it was cancelled.
     fn page(&self, view: &View, is_cancelled: &dyn Fn() -> bool) -> Result<ChangePage, RequestError> {
         let floor = view.compact_revision();

@@ -6,6 +6,7 @@ mod client;
 mod client_recipes;
 mod cluster;
 mod connections;
+mod cursors;
 mod events;
 mod folders;
 pub(in crate::api) mod isolation;
