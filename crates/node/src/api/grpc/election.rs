@@ -72,7 +72,14 @@ impl Call {
 
     pub(super) async fn resign(&self, request: ResignRequest) -> Result<ResignResponse, Status> {
         let ResignRequest { leader } = request;
-        let revision = self.service.queues().leave(&self.permit, &place(leader)?).await?;
+        let place = place(leader)?;
+        // It would match no key, and the client would go on leading after a call that has succeeded.
+        if place.created == Revision(0) {
+            return Err(Status::invalid_argument(
+                "\"leader.rev\" must be provided: pass the leader key as Campaign has returned it",
+            ));
+        }
+        let revision = self.service.queues().leave(&self.permit, &place).await?;
         Ok(ResignResponse { header: self.header(revision)? })
     }
 }

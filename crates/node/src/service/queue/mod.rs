@@ -262,7 +262,13 @@ impl QueueOps {
         place: &QueuePlace,
         value: Bytes,
     ) -> Result<Revision, QueueError> {
-        let put = Op::Put { key: place.key.clone(), value: Some(value), lease: Some(place.lease) };
+        // A missing key has the create revision 0, so the condition would let anybody create it.
+        if place.created == Revision(0) {
+            return Err(QueueError::NotQueued);
+        }
+        // A request that leaves the lease out must not detach the key, or a leader that dies would never be replaced.
+        let lease = Some(place.lease).filter(|lease| *lease != LeaseId::NONE);
+        let put = Op::Put { key: place.key.clone(), value: Some(value), lease };
         let compares = smallvec![is_created_at(&place.key, place.created)];
         let txn = Txn { compares, success: smallvec![put], failure: Ops::new() };
         let result = self.keys.write(permit, txn.into(), self.local.step_deadline()).await?;

@@ -29,7 +29,7 @@ use crate::etcd::etcdserverpb::{
     WatchRequest, WatchResponse, request_op,
 };
 use crate::etcd::v3electionpb::election_client::ElectionClient;
-use crate::etcd::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
+use crate::etcd::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest};
 use crate::etcd::v3lockpb::lock_client::LockClient;
 use crate::etcd::v3lockpb::{LockRequest, UnlockRequest};
 use crate::service::ServiceSettings;
@@ -155,6 +155,29 @@ async fn an_election_has_one_leader_after_the_other_and_observers_see_each() {
     assert_eq!(elections.proclaim(proclaim).await.unwrap_err().message(), "election: not leader");
     let leader = elections.leader(LeaderRequest { name }).await.unwrap().into_inner().kv.unwrap();
     assert_eq!(leader.key, second.unwrap().key);
+}
+
+#[tokio::test]
+async fn no_call_that_leaves_out_a_lease_or_a_revision_holds_a_key_for_ever() {
+    let (_server, channel) = start().await;
+    let mut elections = ElectionClient::new(channel.clone());
+    let campaign = CampaignRequest { name: "e".into(), lease: 0, value: "one".into() };
+    let leader = elections.campaign(campaign).await.unwrap().into_inner().leader.unwrap();
+    LockClient::new(channel.clone()).lock(LockRequest { name: "l".into(), lease: 0 }).await.unwrap();
+
+    let proclaim = |leader| ProclaimRequest { leader: Some(leader), value: "two".into() };
+    elections.proclaim(proclaim(LeaderKey { lease: 0, ..leader.clone() })).await.unwrap();
+    let never_campaigned = LeaderKey { key: "e/other".into(), ..LeaderKey::default() };
+    let refusal = elections.proclaim(proclaim(never_campaigned)).await.unwrap_err();
+    assert_eq!(refusal.message(), "election: not leader");
+    let resign = ResignRequest { leader: Some(LeaderKey { rev: 0, ..leader.clone() }) };
+    assert_eq!(elections.resign(resign).await.unwrap_err().code(), Code::InvalidArgument);
+
+    let all = RangeRequest { key: "a".into(), range_end: "z".into(), ..RangeRequest::default() };
+    let rows = KvClient::new(channel).range(all).await.unwrap().into_inner().kvs;
+    let [candidate, holder] = &rows[..] else { panic!("{rows:?}") };
+    assert_eq!((&candidate.value[..], candidate.lease), (&b"two"[..], leader.lease));
+    assert!(candidate.lease != 0 && holder.lease != 0);
 }
 
 #[tokio::test]
