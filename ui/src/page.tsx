@@ -11,8 +11,9 @@ import { ClusterView } from './cluster/view';
 import { Health } from './health/view';
 import { KeysView } from './keys/view';
 import { LearnView } from './learn/view';
-import { forgetUser, learnWhatIsAllowed } from './login/session';
-import { Account } from './login/view';
+import { followVisitor } from './login/handover';
+import { forgetUser, learnWhatIsAllowed, visitor } from './login/session';
+import { Account, FailedLogout } from './login/view';
 import { MembersView } from './members/view';
 import { OverviewView } from './overview/view';
 import { PlaygroundView } from './playground/view';
@@ -78,9 +79,11 @@ function Page() {
         <Account />
       </header>
       <main>
+        <FailedLogout />
         {/* A scenario has a cluster of its own, which the banner would contradict. */}
         {tab !== 'learn' && <Health listsFindings={['overview', 'cluster'].includes(current.value)} />}
-        <View />
+        {/* The key drops all that a view holds of the previous user. The lessons hold nothing of one. */}
+        <View key={tab === 'learn' ? tab : JSON.stringify(visitor.value)} />
       </main>
       <Source />
     </>
@@ -91,5 +94,6 @@ effect(() => {
   if (token.value === null) forgetUser();
   void learnWhatIsAllowed();
 });
+followVisitor();
 follow();
 render(<Page />, document.getElementById('page')!);

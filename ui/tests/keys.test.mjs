@@ -56,8 +56,8 @@ describe('keys', () => {
     // The editor moves up when the value goes, and a click in that moment would miss its button.
     await page.getByText('This key does not exist.').waitFor();
     assert.equal(await page.evaluate(() => document.activeElement.id), 'draft');
-    for (const refusal of ['someone else has changed', 'has expired with its lease']) {
-      await button(page, 'Save').click();
+    for (const [action, refusal] of [['Save', 'someone else has changed'], ['Create again', 'has expired with its lease']]) {
+      await button(page, action).click();
       await page.getByText(refusal).waitFor();
     }
     assert.equal((await fetch(address('leased'))).status, 404);
@@ -162,11 +162,55 @@ describe('keys', () => {
     await button(page, 'Save').click();
     await page.getByText('someone else has changed this key').waitFor();
     await page.locator('pre').filter({ hasText: 'fourth' }).waitFor();
-    await button(page, 'Save').click();
+    await button(page, 'Overwrite').click();
     await page.locator('pre').filter({ hasText: 'mine' }).waitFor();
     await button(page, 'Delete').click();
     await button(page, 'Yes, delete').click();
     await until('it is deleted', async () => (await fetch(address('page/one'))).status === 404);
+    await close(page);
+  });
+
+  test('Save never overwrites another’s change, and Overwrite replaces only the one that it names', async () => {
+    await put('contested', 'first');
+    const page = await open(url, 'keys?key=contested');
+    await button(page, 'Edit').click();
+    await page.getByLabel('New value').fill('mine');
+    await put('contested', 'theirs');
+    await page.locator('pre').filter({ hasText: 'theirs' }).waitFor();
+    const statusOf = async (act) => (await Promise.all([page.waitForResponse((response) => response.request().method() === 'PUT'), act()]))[0].status();
+    assert.equal(await statusOf(() => button(page, 'Save').dblclick()), 412);
+    await button(page, 'Overwrite').click({ trial: true });
+    await hasFocus(button(page, 'Save'));
+    assert.equal(await statusOf(() => page.keyboard.press('Enter')), 412);
+    await inEveryLook(page, 'conflict');
+    await button(page, 'Overwrite').dispatchEvent('click', { detail: 2 });
+    assert.equal(await stored('contested'), 'theirs');
+
+    const { revision } = await (await fetch(address('contested'), { method: 'PUT', body: 'later' })).json();
+    assert.equal(await statusOf(() => button(page, 'Overwrite').click()), 412);
+    await page.getByText(`Replace their revision ${revision} `).waitFor();
+    assert.equal(await statusOf(() => button(page, 'Overwrite').click()), 200);
+    assert.equal(await stored('contested'), 'mine');
+    await close(page);
+  });
+
+  test('the second click of a double-click does not confirm a deletion', async () => {
+    await put('kept', 'value');
+    const page = await open(url, 'keys?key=kept');
+    const methods = [];
+    page.on('request', (request) => methods.push(request.method()));
+    // In the browser and without a timer, so that a busy machine cannot stretch it into two clicks.
+    await button(page, 'Delete').evaluate(async (first) => {
+      const appeared = new Promise((resolve) => { new MutationObserver(() => document.querySelector('.danger') && resolve()).observe(document, { subtree: true, childList: true }); });
+      first.click();
+      await appeared;
+      document.querySelector('.danger').click();
+    });
+    await button(page, 'Yes, delete').click({ trial: true });
+    await button(page, 'Yes, delete').dispatchEvent('click', { detail: 2 });
+    await assertFits(page, 'delete');
+    await button(page, 'Cancel').click();
+    assert.ok(!methods.includes('DELETE'));
     await close(page);
   });
 

@@ -113,6 +113,21 @@ describe('three nodes of kuberaft dev', () => {
     await close(page);
   });
 
+  test('a repeated Enter confirms no change of the members', async () => {
+    const page = await open(dev.url, 'members');
+    const methods = [];
+    page.on('request', (request) => methods.push(request.method()));
+    const dialog = page.getByRole('dialog');
+    await button(page, 'Demote').first().press('Enter');
+    await button(dialog, 'Demote').click({ trial: true });
+    await assertFits(page, 'demote');
+    await hasFocus(button(dialog, 'Cancel'));
+    await page.keyboard.press('Enter');
+    await dialog.waitFor({ state: 'detached' });
+    assert.ok(!methods.includes('POST'));
+    await close(page);
+  });
+
   test('leadership is transferred, and the election is replayed', async () => {
     const page = await open(dev.url, 'learn');
     const { term } = await status(dev.url);

@@ -34,3 +34,6 @@ export const readOnlyReason = computed(() => {
   if (phase === 'shadow') return 'this cluster is a read-only shadow of its source';
   return phase === 'fenced' ? 'this cluster is fenced' : outage.value;
 });
+
+/** What was read earlier may have changed without this node, or this tab, hearing of it. */
+export const mayMissWrites = computed(() => outage.value !== null || followOf(model.value)?.phase === 'fenced');

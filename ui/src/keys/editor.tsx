@@ -2,6 +2,8 @@
 
 import { useSignal } from '@preact/signals';
 import { type Refused, askJson } from '../api';
+import { ConfirmButton } from '../confirm';
+import { useExclusive } from '../exclusive';
 import { takeFocus } from '../focus';
 import { capitalized } from '../format';
 import { readOnlyReason } from '../health/availability';
@@ -30,28 +32,35 @@ export function Editor({ existing, folder = '', takesFocus, onSaved, onCancel }:
   /** The text as it will be stored, with its own line endings. */
   const draft = useSignal(resumed?.text ?? original);
   const endings = useSignal(endingsOf(draft.peek()));
-  /** What the save replaces. Null: the key must not exist. */
-  const base = useSignal(existing?.value ?? null);
-  const save = async (event: Event) => {
-    event.preventDefault();
+  /** What a refused save has found in place of the edited value. Null: the key is gone. */
+  const conflict = useSignal<{ theirs: Value | null } | null>(null);
+  const exclusively = useExclusive();
+  /** Writes the draft if the key still has the value `base`, or with null if it does not exist. */
+  const save = async (base: Value | null) => {
     if (!existing && typed.value === null) {
       error.value = `Add the key’s name after ${name.text}`;
       return;
     }
     const key = existing?.key ?? typedIn(name.folder, name.text);
-    const headers: Record<string, string> = base.value === null ? { 'If-None-Match': '*' } : { 'If-Match': `"${base.value.revision}"` };
+    const headers: Record<string, string> = base === null ? { 'If-None-Match': '*' } : { 'If-Match': `"${base.revision}"` };
     try {
       // A key that has expired meanwhile must not come back without its lease.
-      const lease = existing && (await leaseOf(key, base.value ?? existing.value));
+      const lease = existing && (await leaseOf(key, base ?? existing.value));
       const { revision } = await askJson<{ revision: number }>(pathOf(key) + (lease ? `?lease=${lease}` : ''), { method: 'PUT', headers, body: draft.value });
       if (unsavedOf(existing?.key ?? null)) setUnsaved(null);
       onSaved(key, revision);
     } catch (caught) {
       const refused = caught as Refused;
-      if (refused.status === 412 && existing) base.value = await read(key).catch(() => null);
+      conflict.value = refused.status === 412 && existing ? await readConflict(key) : null;
       error.value = explain(refused, existing !== null);
     }
   };
+  const submit = (event: Event) => {
+    event.preventDefault();
+    // Always the value that the edit began with, so that Save never overwrites, however often it is pressed.
+    exclusively(() => save(existing?.value ?? null));
+  };
+  const theirs = conflict.value?.theirs;
   const change = (text: string, key: TypedName | null = typed.value): void => {
     [draft.value, typed.value] = [text, key];
     setUnsaved(text === original && key === null ? null : { existing, name: key, text });
@@ -67,7 +76,7 @@ export function Editor({ existing, folder = '', takesFocus, onSaved, onCancel }:
     change(withEndings(draft.value, next));
   };
   return (
-    <form onSubmit={save}>
+    <form onSubmit={submit}>
       {!existing && <label>Key <input ref={focus} required value={name.text} spellcheck={false} autocomplete="off" onInput={(event) => rename(event.currentTarget.value)} /></label>}
       <label for="draft">{existing ? 'New value' : 'Value'}</label>
       <textarea ref={existing ? focus : undefined} id="draft" rows={6} value={normalized(draft.value)} spellcheck={false} onInput={(event) => edit(event.currentTarget)} />
@@ -83,12 +92,23 @@ export function Editor({ existing, folder = '', takesFocus, onSaved, onCancel }:
         </label>
       </div>
       {error.value && <p role="alert" class="bad">{capitalized(error.value)}</p>}
+      {theirs !== undefined && (
+        <p key={theirs?.revision ?? 'gone'} class="chips">
+          {theirs ? `Replace their revision ${theirs.revision} with your text?` : 'Create it again with your text?'}
+          <ConfirmButton name={theirs ? 'Overwrite' : 'Create again'} onConfirm={() => exclusively(() => save(theirs))} />
+        </p>
+      )}
     </form>
   );
+}
+
+/** Returns null if the key cannot be read: then it is unknown what would be overwritten. */
+function readConflict(key: Text): Promise<{ theirs: Value | null } | null> {
+  return read(key).then((theirs) => ({ theirs }), ({ code }: Refused) => (code === 'key_not_found' ? { theirs: null } : null));
 }
 
 function explain({ status, code, message }: Refused, existed: boolean): string {
   if (code === 'lease_not_found') return 'Not saved: this key has expired with its lease.';
   if (status !== 412) return message;
-  return existed ? 'Not saved: someone else has changed this key. Save again to overwrite their change.' : 'Not saved: this key already exists.';
+  return existed ? 'Not saved: someone else has changed this key.' : 'Not saved: this key already exists.';
 }

@@ -4,9 +4,10 @@ import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { type Refused, ask, askJson, post } from '../api';
 import { isConnected } from '../cluster/feed';
+import { ConfirmButton } from '../confirm';
 import { reclaimFocus, takeFocus } from '../focus';
 import { counted, dateAndTime, size } from '../format';
-import { outage, readOnlyReason, readsStale } from '../health/availability';
+import { mayMissWrites, outage, readOnlyReason, readsStale } from '../health/availability';
 import { type Text, idOf, pathOf, textOf, visible } from './bytes';
 import { Editor } from './editor';
 import { Name } from './name';
@@ -95,7 +96,7 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
           <Revision key={shown.revision} revision={shown.revision} />
           {` · version ${shown.version} · value of ${size(shown.bytes.length)}`}
           {entry?.lease && <Lease id={entry.lease} />}
-          {shown.isStale && <strong class="careful"> · may be out of date</strong>}
+          {(shown.isStale || mayMissWrites.value) && <strong class="careful"> · may be out of date</strong>}
         </p>
       )}
       {shown && <ValueView bytes={shown.bytes} />}
@@ -103,7 +104,7 @@ function Existing({ name, entry, onSaved, onDeleted }: ExistingProps) {
       {/* Without a key, Preact mounts it anew when the message replaces the value, and it loses its focus and its last refusal. */}
       {begun?.kind === 'edit' && <Editor key="editor" existing={{ key: name, value: begun.value }} takesFocus onSaved={saved} onCancel={cancel} />}
       {begun?.kind === 'delete' && (
-        <p class="chips">Delete this key? <button type="button" class="danger" onClick={() => remove(begun.value)}>Yes, delete</button> <button ref={takeFocus} type="button" onClick={cancel}>Cancel</button></p>
+        <p class="chips">Delete this key? <ConfirmButton name="Yes, delete" onConfirm={() => remove(begun.value)} /> <button ref={takeFocus} type="button" onClick={cancel}>Cancel</button></p>
       )}
       {shown && mayChange === false && <p class="soft">Your roles do not allow changing this key.</p>}
       {shown && !begun && mayChange && (

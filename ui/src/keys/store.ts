@@ -6,7 +6,7 @@
 import { signal } from '@preact/signals';
 import { type Refused, askJson } from '../api';
 import { isConnected, model } from '../cluster/feed';
-import { readsStale } from '../health/availability';
+import { mayMissWrites, readsStale } from '../health/availability';
 import { learnWhatIsAllowed } from '../login/session';
 import { type Text, encoded } from './bytes';
 
@@ -57,9 +57,8 @@ async function untilChanged(query: string, listed: number, stop: AbortSignal): P
   while (!stop.aborted && isConnected.peek()) {
     const { members, here } = model.peek();
     if ((members.get(here ?? '')?.status?.revision ?? 0) > through || performance.now() - askedAt > RECHECK_MS) {
-      if (readsStale.peek()) return;
-      // This cursor is that of the next revision's first change.
-      const found = await askJson<{ revision: number; changes: unknown[] }>(`/v1/changes?${query}&cursor=${through + 1}.0`, { signal: stop });
+      if (mayMissWrites.peek()) return;
+      const found = await askJson<{ revision: number; changes: unknown[] }>(`/v1/changes?${query}&since=${through}`, { signal: stop });
       if (found.changes.length > 0) return;
       [through, askedAt] = [found.revision, performance.now()];
     }

@@ -1,4 +1,4 @@
-// The edit that is not saved yet. It is kept outside the editor, so that it also survives an expired login.
+// The edit that is not saved yet. It is kept outside the editor, so that `login/handover.ts` can keep it for its author.
 
 import { type Text, idOf } from './bytes';
 import { parseLink } from './links';
@@ -21,6 +21,13 @@ let unsaved: Unsaved | null = null;
 
 export function setUnsaved(next: Unsaved | null): void {
   unsaved = next;
+}
+
+/** Returns the edit, and forgets it. */
+export function takeUnsaved(): Unsaved | null {
+  const taken = unsaved;
+  unsaved = null;
+  return taken;
 }
 
 /** Returns the edit of this key, or with null that of a new key. */

@@ -22,7 +22,7 @@ export function KeysView() {
       </section>
     );
   }
-  return needsLogin.value ? <LoginForm /> : <KeyBrowser key={identity.value.user} />;
+  return needsLogin.value ? <LoginForm /> : <KeyBrowser />;
 }
 
 function KeyBrowser() {

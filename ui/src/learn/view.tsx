@@ -6,6 +6,7 @@ import { fragment, navigate } from '../address';
 import { type Refused, askJson, post } from '../api';
 import { isConnected, model } from '../cluster/feed';
 import { leaderOf } from '../cluster/model';
+import { useExclusive } from '../exclusive';
 import { outage } from '../health/availability';
 import { Health } from '../health/view';
 import { allows } from '../login/session';
@@ -66,6 +67,7 @@ export function LearnView() {
 
 function TryIt() {
   const result = useSignal('');
+  const exclusively = useExclusive();
   const leader = outage.value ? null : leaderOf(model.value);
   const voters = model.value.members.get(model.value.here ?? '')?.status?.voters.length ?? 0;
   if (!allows.value?.administration || voters < 2) return null;
@@ -83,7 +85,7 @@ function TryIt() {
       <h2 id="try">Try it on this cluster</h2>
       <Health listsFindings={false} />
       <p>A transfer makes the most up-to-date follower start an election. Clients pause for a few milliseconds.</p>
-      <button type="button" disabled={!leader} onClick={transfer}>Transfer leadership</button> <output aria-live="polite">{result.value}</output>
+      <button type="button" disabled={!leader} onClick={(event) => { if (event.detail <= 1) exclusively(transfer); }}>Transfer leadership</button> <output aria-live="polite">{result.value}</output>
       {outage.value && <p class="soft">{`Leadership cannot be transferred while ${outage.value}.`}</p>}
     </section>
   );

@@ -1,20 +1,24 @@
 // The login form, and the user's name in the header.
 
 import { useSignal } from '@preact/signals';
-import { type Refused, setToken, token, tokenRefusal } from '../api';
+import type { JSX } from 'preact';
+import { type Refused, token, tokenRefusal } from '../api';
+import { useExclusive } from '../exclusive';
 import { takeFocus } from '../focus';
 import { visibleName } from '../keys/bytes';
 import { mayDiscard } from '../keys/unsaved';
-import { identity, logIn, needsLogin } from './session';
+import { failedLogout, identity, logIn, logOut, needsLogin } from './session';
 
 export function LoginForm() {
   const [name, password] = [useSignal(''), useSignal('')];
-  const refusal = useSignal(tokenRefusal.peek());
+  const refusal = useSignal('');
+  const exclusively = useExclusive();
   const submit = (event: Event) => {
     event.preventDefault();
-    logIn(name.value, password.value).catch((error: Refused) => {
+    // A second login would leave the first one's token valid after the logout.
+    exclusively(() => logIn(name.value, password.value).catch((error: Refused) => {
       [password.value, refusal.value] = ['', error.status === 401 ? 'Wrong user name or password.' : error.message];
-    });
+    }));
   };
   return (
     <section class="login" aria-labelledby="login">
@@ -25,19 +29,32 @@ export function LoginForm() {
         <label>Password <input required type="password" value={password.value} autocomplete="current-password" onInput={(event) => { password.value = event.currentTarget.value; }} /></label>
         <button type="submit" class="main">Log in</button>
       </form>
-      {refusal.value && <p role="alert" class="bad">{refusal.value}</p>}
+      {(refusal.value || tokenRefusal.value) && <p role="alert" class="bad">{refusal.value || tokenRefusal.value}</p>}
     </section>
   );
 }
 
 export function Account() {
   const { enabled, user } = identity.value;
+  const own = token.value;
+  const exclusively = useExclusive();
   if (!enabled) return null;
   if (needsLogin.value) return <a class="account" href="#keys">Log in</a>;
   return (
     <span class="account">
       <bdi>{visibleName(user ?? '')}</bdi>
-      {token.value !== null && <> <button type="button" onClick={() => { if (mayDiscard()) setToken(null); }}>Log out</button></>}
+      {own !== null && <> <button type="button" onClick={() => { if (mayDiscard()) exclusively(() => logOut(own)); }}>Log out</button></>}
     </span>
+  );
+}
+
+export function FailedLogout(): JSX.Element | null {
+  const failed = failedLogout.value;
+  if (!failed) return null;
+  return (
+    <p role="alert" class="notice">
+      <strong>Your login may still be valid.</strong>{` This tab has stopped using it, but the cluster has not confirmed the logout: ${failed.reason} `}
+      <button type="button" onClick={() => logOut(failed.token)}>Try again</button>
+    </p>
   );
 }

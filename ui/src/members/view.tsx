@@ -5,6 +5,8 @@ import { useRef } from 'preact/hooks';
 import { type Refused, post } from '../api';
 import { isConnected, model } from '../cluster/feed';
 import { type Member, called, leaderOf, listed } from '../cluster/model';
+import { ConfirmButton } from '../confirm';
+import { useExclusive } from '../exclusive';
 import { outage } from '../health/availability';
 import { isDown, memberHas, problemsOf } from '../health/findings';
 import { allows, identity } from '../login/session';
@@ -112,15 +114,15 @@ function actions(member: Member, leader: Member | null): Action[] {
 function Confirm({ action, onDone }: { action: Action; onDone: (told: string) => void }) {
   const typed = useSignal('');
   const opened = useRef(false);
-  const run = async (event: Event) => {
-    event.preventDefault();
+  const exclusively = useExclusive();
+  const run = () => exclusively(async () => {
     try {
       await action.run();
       onDone(`${action.name}: done.`);
     } catch (error) {
       onDone(`${action.name}: ${(error as Refused).message}`);
     }
-  };
+  });
   const open = (dialog: HTMLDialogElement | null) => {
     if (dialog && !opened.current) {
       opened.current = true;
@@ -129,11 +131,11 @@ function Confirm({ action, onDone }: { action: Action; onDone: (told: string) =>
   };
   return (
     <dialog ref={open} aria-labelledby="question" onClose={() => onDone('')}>
-      <form onSubmit={run}>
+      <form onSubmit={(event) => { event.preventDefault(); run(); }}>
         <p id="question">{action.question}</p>
         {action.typed && <label>{`Type ${action.typed} to confirm`} <input value={typed.value} autocomplete="off" onInput={(event) => { typed.value = event.currentTarget.value; }} /></label>}
-        <button type="submit" class="main" disabled={action.typed !== undefined && typed.value !== action.typed}>{action.name}</button>{' '}
-        <button type="button" onClick={() => onDone('')}>Cancel</button>
+        {action.typed ? <button type="submit" class="danger" disabled={typed.value !== action.typed}>{action.name}</button> : <ConfirmButton name={action.name} onConfirm={run} />}{' '}
+        <button type="button" autofocus={!action.typed} onClick={() => onDone('')}>Cancel</button>
       </form>
     </dialog>
   );

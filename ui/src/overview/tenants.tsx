@@ -4,7 +4,7 @@ import { useSignal } from '@preact/signals';
 import { size, whole } from '../format';
 import { outage } from '../health/availability';
 import { type Text, visible, visibleName } from '../keys/bytes';
-import { allows, identity, needsLogin, seesEverything } from '../login/session';
+import { allows, needsLogin, seesEverything } from '../login/session';
 import { usePolled } from '../polling';
 import { Meter } from './meter';
 
@@ -31,7 +31,7 @@ export function Tenants() {
         : !allows.value.keys ? <p class="soft">Tenants are shown only on the client port.</p>
         : needsLogin.value ? <p class="soft"><a href="#keys">Log in</a> to see the quotas of your prefixes.</p>
         : outage.value ? <p class="soft">{`Tenants cannot be shown while ${outage.value}.`}</p>
-        : <TenantTable key={identity.value.user} />}
+        : <TenantTable />}
     </section>
   );
 }

@@ -4,7 +4,7 @@ import { useSignal } from '@preact/signals';
 import type { ComponentChildren, JSX } from 'preact';
 import { clock, latency, size, whole } from '../format';
 import { visible } from '../keys/bytes';
-import { allows, identity, needsLogin } from '../login/session';
+import { allows, needsLogin } from '../login/session';
 import { LoginForm } from '../login/view';
 import { usePolled } from '../polling';
 import { type Cause, type Client, type Holding, type Keys, MEASURES, type Measure, type Percentiles, type Slow, type Table, type Top } from './report';
@@ -27,7 +27,7 @@ const STAGES: Record<string, string> = {
 
 export function TopView(): JSX.Element {
   if (allows.value?.keys && needsLogin.value) return <LoginForm />;
-  if (allows.value?.administration) return <Report key={identity.value.user} />;
+  if (allows.value?.administration) return <Report />;
   return (
     <section aria-labelledby="top">
       <h2 id="top">Top</h2>
