@@ -155,6 +155,9 @@ impl ArchiveMetrics {
                         Response::new(Full::new(bytes::Bytes::from(metrics.values().render())));
                     let kind = header::HeaderValue::from_static("text/plain; version=0.0.4");
                     response.headers_mut().insert(header::CONTENT_TYPE, kind);
+                    response
+                        .headers_mut()
+                        .insert(header::CACHE_CONTROL, header::HeaderValue::from_static("no-store"));
                     async { Ok::<_, Infallible>(response) }
                 });
                 let connection =
