@@ -64,10 +64,6 @@ pub(super) struct Put {
     #[arg(long, conflicts_with = "if_revision")]
     if_absent: bool,
 
-    /// Confirm that empty standard input is stored as an empty value
-    #[arg(short, long)]
-    yes: bool,
-
     #[command(flatten)]
     once: Once,
 
@@ -185,7 +181,7 @@ fn parse_idempotency_key(text: &str) -> Result<IdempotencyKey, String> {
 /// Sets a key.
 pub(super) fn put(args: Put) -> Result<(), CliError> {
     let key = key(args.key)?;
-    let value = value(args.value, args.yes)?;
+    let value = value(args.value)?;
     let condition = if args.if_absent { Condition::Absent } else { args.condition.condition() };
     let name = args.once.key()?;
     let written = block_on(async {
@@ -333,15 +329,14 @@ pub(super) fn key(key: OsString) -> Result<Vec<u8>, CliError> {
     Ok(key.into_vec())
 }
 
-fn value(given: Option<OsString>, has_yes: bool) -> Result<Bytes, CliError> {
-    let value = match given {
-        Some(given) if given != "-" => return Ok(given.into_vec().into()),
-        None if std::io::stdin().is_terminal() => Bytes::new(),
-        _ => stdin()?,
-    };
-    // Neither `put key $UNSET` nor `failing-program | put key -` may erase the value.
-    if value.is_empty() && !has_yes {
-        let advice = "pass it after the key or on standard input. For an empty one, pass '' or --yes";
+fn value(given: Option<OsString>) -> Result<Bytes, CliError> {
+    if let Some(given) = given {
+        return if given == "-" { stdin() } else { Ok(given.into_vec().into()) };
+    }
+    let value = if std::io::stdin().is_terminal() { Bytes::new() } else { stdin()? };
+    // `put key $UNSET` in a script must not erase the value.
+    if value.is_empty() {
+        let advice = "pass it after the key or on standard input, or pass '' for an empty one";
         return Err(CliError::Usage(format!("<VALUE> is missing: {advice}")));
     }
     Ok(value)

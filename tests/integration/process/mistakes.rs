@@ -19,7 +19,7 @@ fn needs_yes(cluster: &Cluster, script: &str, cause: &str) -> String {
 }
 
 #[test]
-fn an_unset_variable_or_a_failed_pipe_changes_nothing() {
+fn an_unset_variable_changes_nothing() {
     let cluster = Cluster::start(1);
     cluster.insist(&["role", "add", "team"], &["exists"]);
     let nested = r#"{"else": [{"txn": {"then": [{"delete": {"prefix": ""}}]}}]}"#;
@@ -27,7 +27,6 @@ fn an_unset_variable_or_a_failed_pipe_changes_nothing() {
         (r#"$K del --prefix "$UNSET""#, "ALL keys"),
         (r#"echo '{"then": [{"delete": {"prefix": ""}}]}' | $K txn"#, "ALL keys"),
         (&format!("echo '{nested}' | $K txn"), "ALL keys"),
-        ("false | $K put key -", "<VALUE> is missing"),
         (r#"$K role grant team read --prefix "$UNSET""#, "ALL keys"),
         ("$K quota set q --prefix 'team/*' --max-keys 9", "not a wildcard"),
     ] {

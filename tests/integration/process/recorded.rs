@@ -17,7 +17,7 @@ use super::released::converge;
 use crate::harness::{Cluster, Node, fail, is_quick, succeed};
 
 /// Add a folder here after recording it.
-const RECORDED: [&str; 13] = [
+const RECORDED: [&str; 14] = [
     "0.1.0/68e99d8-three-nodes",
     "0.1.0/format-7-three-nodes",
     "0.1.0/level-5-three-nodes",
@@ -31,6 +31,7 @@ const RECORDED: [&str; 13] = [
     "0.1.3/30c8a0f1-three-nodes",
     "0.1.3/level-11-three-nodes",
     "0.1.4/93a10ea7-three-nodes",
+    "0.1.4/level-12-three-nodes",
 ];
 const ROOT: &str = "--user=root:root-sesame";
 

@@ -90,6 +90,8 @@ impl World {
         let world = Arc::new(Self { seed, bug, started, certificates, ticks, faults, cluster, members });
         locked(&world.cluster).rereads = bug == Some(Bug::RetryReadsThePresent);
         locked(&world.cluster).forgets = bug == Some(Bug::RetryAppliesAgain);
+        // A missing bound does harm only together with this.
+        locked(&world.cluster).pins_nothing = bug == Some(Bug::Client(ClientBug::RetryHasNoBound));
         world.set(Faults::default());
         tokio::spawn(Arc::clone(&world).run());
         world

@@ -25,6 +25,8 @@ pub struct MemoryCluster {
     pub rereads: bool,
     /// Another one: idempotency keys are ignored.
     pub forgets: bool,
+    /// And one more: the outcome of a write without a bound can be evicted.
+    pub pins_nothing: bool,
     members: Vec<MemoryMember>,
     log: Vec<MemoryEntry>,
     leader: usize,
@@ -61,7 +63,15 @@ struct UnsentWrite {
 impl Default for MemoryCluster {
     fn default() -> Self {
         let members = (0..3).map(MemoryMember::new).collect();
-        Self { rereads: false, forgets: false, members, log: Vec::new(), leader: 0, term: Term(4) }
+        Self {
+            rereads: false,
+            forgets: false,
+            pins_nothing: false,
+            members,
+            log: Vec::new(),
+            leader: 0,
+            term: Term(4),
+        }
     }
 }
 
@@ -133,6 +143,12 @@ impl MemoryCluster {
         for MemoryEntry { submission, .. } in self.log[committed..].iter_mut().filter(|_| self.forgets) {
             if let Work::Command(command) = &mut submission.work {
                 command.idempotency_key = None;
+            }
+        }
+        if self.pins_nothing {
+            for (at, entry) in self.log.iter_mut().enumerate().skip(committed) {
+                // The entry just before it, so the write is never refused.
+                entry.bound.get_or_insert(LogIndex(at as u64 + 1));
             }
         }
     }

@@ -99,7 +99,8 @@ async fn served(server: &TestServer, lease: LeaseId, authorization: &str) -> Vec
         json!({"permission": {"access": "read", "prefix": "b/"}, "user": "b"}).to_string(),
         json!({"key": "Yi8=", "range_end": "YjA="}).to_string(),
     ];
-    for path in paths() {
+    // A logout would end the token that the other routes are tried with.
+    for path in paths().into_iter().filter(|path| *path != "/v1/auth/logout" || authorization.is_empty()) {
         let target = path
             .replace("{*key}", "b/hidden/key")
             .replace("{*call}", "kv/range")

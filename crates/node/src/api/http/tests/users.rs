@@ -172,7 +172,7 @@ async fn a_logout_ends_the_watches_of_its_token_once_all_members_understand_it()
         server.has_watchers(1).await;
         assert_eq!(server.call("POST", "/v1/auth/logout", &[&bearer], b"").await.status, 200);
     };
-    assert_eq!(refusal(tokio::join!(watch.next(), log_out).0).0, 401);
+    assert_eq!(refusal(tokio::join!(watch.next(), log_out).0), (403, "forbidden".into()));
     let (_, detail) = server.call("GET", "/v1/kv/a/k", &[&bearer], b"").await.problem(401);
     assert!(detail.contains("logged out"), "{detail}");
 }
