@@ -421,7 +421,7 @@ fn an_archiver_without_a_key_writes_no_plain_text_and_one_with_a_new_key_goes_on
         succeed(directory, &["snapshot", "keygen", key]);
     }
     let mut process = archiver(&cluster, &["--encryption-key-file=lost"]);
-    until_restored(directory, &["--encryption-key-file=lost"], "a");
+    until_restored(directory, &["--encryption-key-file=lost", "--plaintext"], "a");
     process.terminate();
     let mut process = archiver(&cluster, &[]);
     until("it refuses", || {
@@ -430,7 +430,7 @@ fn an_archiver_without_a_key_writes_no_plain_text_and_one_with_a_new_key_goes_on
     process.kill();
     assert!(bases(directory).iter().all(|base| fs::read(base).unwrap().starts_with(b"age-")));
     let _process = archiver(&cluster, &["--encryption-key-file=new"]);
-    until_restored(directory, &["--encryption-key-file=new"], "a");
+    until_restored(directory, &["--encryption-key-file=new", "--plaintext"], "a");
 }
 
 #[test]
