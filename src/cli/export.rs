@@ -12,7 +12,7 @@ use kuberaft_backup::internal::{Keyring, Sealer};
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
-use super::file::{Destination, FileWriter, refuse_encrypted_name};
+use super::file::{Destination, FileWriter, refuse_encrypted_name, refuse_to_replace};
 use super::moment::{ChosenState, MomentFlags, SourceFlags, entries};
 use super::progress::{self, ProgressUnit};
 use super::{CliError, terminal};
@@ -83,6 +83,8 @@ pub(super) fn export(args: ExportFlags) -> Result<(), CliError> {
         )));
     }
     let is_output = is_standard_output(&args.output);
+    refuse_to_replace(&args.output, args.source.from.as_deref(), "--from")?;
+    args.source.point.archive.keys.protect_from(&args.output)?;
     let keyring = output_keys(&args, is_output)?;
     // Unlike a snapshot, lines of text may go to a terminal.
     let target = if is_output { Destination::Output } else { Destination::of(&args.output)? };

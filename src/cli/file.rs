@@ -1,6 +1,8 @@
 //! Files that commands write and read, where `-` stands for standard output or input.
 
+use std::fs::Metadata;
 use std::io::{self, IsTerminal, stdout};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 pub(super) use kuberaft_archiver::internal::open_input as open;
@@ -46,6 +48,19 @@ pub(super) fn refuse_encrypted_name(path: &Path, remedy: &str) -> Result<(), Cli
             "{} is named like an encrypted file, but would hold plain text: {remedy}, or choose another name",
             name.display()
         ))),
+    }
+}
+
+/// Refuses an `output` that would replace `input`, which the command has got with `flag`. It may be the only copy.
+pub(super) fn refuse_to_replace(output: &Path, input: Option<&Path>, flag: &str) -> Result<(), CliError> {
+    let identity =
+        |path: &Path| path.metadata().ok().filter(Metadata::is_file).map(|file| (file.dev(), file.ino()));
+    match input.and_then(identity) {
+        Some(read) if identity(output) == Some(read) => Err(CliError::Usage(format!(
+            "the output would replace {}, which is the file of {flag}: choose another name",
+            output.display()
+        ))),
+        _ => Ok(()),
     }
 }
 

@@ -21,8 +21,9 @@ const SHORT_NAME_BYTES: usize = 5;
 
 /// Variables with one of these words protect something. Many images also read such a one from the file that `NAME_FILE` names.
 const PROTECTIVE_WORDS: [&str; 7] = ["AUTH", "CERT", "CONFIG", "ENCRYPTION", "PASSWORD", "SECRET", "TLS"];
-/// Variables with one of these words name a file with a secret, which users may expect to give directly instead.
-const SECRET_WORDS: [&str; 3] = ["ENCRYPTION", "PASSWORD", "SECRET"];
+/// Variables with one of these words name a file without which a node or a backup is open, so their `_FILE` must not be left off.
+/// `CERT` and `KEY` are not among them: scripts set `ETCD_CERT` for etcdctl, and TLS does not start without those files.
+const FILE_WORDS: [&str; 5] = ["CRL", "ENCRYPTION", "PASSWORD", "SECRET", "TRUSTED"];
 
 /// Bitnami's image enables authentication by the first two, and its users may guess the others.
 const ROOT_PASSWORDS: [&str; 4] = [
@@ -33,7 +34,7 @@ const ROOT_PASSWORDS: [&str; 4] = [
 ];
 
 /// What to do instead of giving a node the root password.
-pub(super) const ENABLE_AUTHENTICATION: &str = "Remove the variable. Set KUBERAFT_AUTH_REQUIRED=true, so that no key is served \
+const ENABLE_AUTHENTICATION: &str = "Remove the variable. Set KUBERAFT_AUTH_REQUIRED=true, so that no key is served \
     without authentication; then add the user root and run `kuberaft auth enable`, unless the cluster has it (see docs/access.md)";
 
 /// The variables of this process, as names and values.
@@ -68,7 +69,7 @@ fn intended<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
     let has_word = |words: &[&str]| name.split('_').any(|word| words.contains(&word));
     let is_other_form = |known: &str| {
         (name.strip_suffix("_FILE") == Some(known) && has_word(&PROTECTIVE_WORDS))
-            || (known.strip_suffix("_FILE") == Some(name) && has_word(&SECRET_WORDS))
+            || (known.strip_suffix("_FILE") == Some(name) && has_word(&FILE_WORDS))
     };
     let candidates =
         known.iter().filter(|known| name.len().abs_diff(known.len()) <= TYPOS_MAX || is_other_form(known));
@@ -116,6 +117,16 @@ pub(super) fn check(cli: &Command, environment: &Environment) -> Result<(), CliE
 
 /// Refuses to run a node whose operator believes that a variable has closed it.
 pub(super) fn refuse_root_password(environment: &Environment) -> Result<(), CliError> {
+    // With that, Bitnami's image runs only with authentication.
+    let demands_authentication = environment.iter().any(|(name, value)| {
+        name == "ALLOW_NONE_AUTHENTICATION"
+            && ["no", "false", "0"].iter().any(|off| value.eq_ignore_ascii_case(off))
+    });
+    if demands_authentication {
+        return Err(CliError::Usage(format!(
+            "ALLOW_NONE_AUTHENTICATION=no is not supported. {ENABLE_AUTHENTICATION}"
+        )));
+    }
     let is_password =
         |name: &&str| ROOT_PASSWORDS.iter().any(|known| typos_between(name, known) <= TYPOS_MAX);
     let Some(name) = names_in(environment).find(is_password) else { return Ok(()) };
@@ -221,7 +232,15 @@ mod tests {
             let refusal = refuse_root_password(&with(name)).unwrap_err().to_string();
             assert!(refusal.contains("auth enable") && !refusal.contains("hush"), "{refusal}");
         }
+        refuse_root_password(&[("ALLOW_NONE_AUTHENTICATION".into(), "no".into())]).unwrap_err();
         refuse_root_password(&with("ETCDCTL_PASSWORD")).unwrap();
+    }
+
+    #[test]
+    fn a_file_that_restricts_clients_is_refused_without_its_suffix() {
+        let known = ["ETCD_TRUSTED_CA_FILE", "ETCD_CLIENT_CRL_FILE", "ETCD_CERT_FILE"].map(str::to_owned);
+        let is_refused = |name| refuse_misspelt(&with(name), "ETCD_", &known).is_err();
+        assert_eq!(["ETCD_TRUSTED_CA", "ETCD_CLIENT_CRL", "ETCD_CERT"].map(is_refused), [true, true, false]);
     }
 
     #[test]

@@ -51,7 +51,8 @@ pub(crate) fn list(folder: &Path) -> Result<Vec<StoredFile>, StoreError> {
         match fs::metadata(&path) {
             Ok(metadata) if metadata.is_file() => files.push(stored_file(&path, &metadata)),
             // Leaving out a file that is there would make the archive seem to end earlier. Reading it will tell what is wrong.
-            Err(error) if error.kind() != ErrorKind::NotFound => {
+            // That includes a link whose target is missing, as on a volume that is not mounted.
+            Err(error) if error.kind() != ErrorKind::NotFound || path.is_symlink() => {
                 files.push(StoredFile {
                     name: entry.file_name().to_string_lossy().into_owned(),
                     bytes: 0,

@@ -11,7 +11,7 @@ use super::config_file;
 use super::table::{EtcdFlag, FLAGS, PROTECTIONS, Support};
 use crate::cli::CliError;
 use crate::cli::serve::Notices;
-use crate::cli::variables::{self, ENABLE_AUTHENTICATION, Environment, TYPOS_MAX, UnknownVariable};
+use crate::cli::variables::{self, Environment, TYPOS_MAX, UnknownVariable};
 use crate::input;
 use crate::input::internal::typos_between;
 
@@ -90,7 +90,6 @@ impl GivenFlags {
         let known: Vec<_> = FLAGS.iter().flat_map(EtcdFlag::variables).collect();
         variables::refuse_root_password(environment)?;
         variables::refuse_misspelt(environment, "ETCD_", &known)?;
-        refuse_bitnami_switch(environment)?;
         let mut given = Self(BTreeMap::new());
         let mut conflicts = Vec::new();
         for flag in FLAGS {
@@ -229,18 +228,6 @@ fn intended_protection(name: &str) -> Option<&'static str> {
     };
     let close = candidates.iter().map(|known| (typos_between(word, known), *known));
     close.filter(|(typos, _)| *typos <= TYPOS_MAX).min().map(|(_, known)| known)
-}
-
-/// With `ALLOW_NONE_AUTHENTICATION=no`, Bitnami's image runs only with authentication.
-fn refuse_bitnami_switch(environment: &Environment) -> Result<(), CliError> {
-    let demands_authentication = environment.iter().any(|(name, value)| {
-        name == "ALLOW_NONE_AUTHENTICATION"
-            && ["no", "false", "0"].iter().any(|off| value.eq_ignore_ascii_case(off))
-    });
-    if !demands_authentication {
-        return Ok(());
-    }
-    Err(CliError::Usage(format!("ALLOW_NONE_AUTHENTICATION=no is not supported. {ENABLE_AUTHENTICATION}")))
 }
 
 /// Parses a boolean as Go does.

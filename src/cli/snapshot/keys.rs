@@ -8,7 +8,7 @@ use clap::Args;
 use kuberaft_backup::internal::{Keyring, generate_key};
 
 use super::super::CliError;
-use super::super::file::failed;
+use super::super::file::{failed, refuse_to_replace};
 
 /// The flag that names the keys.
 #[derive(Clone, Debug, Args)]
@@ -26,6 +26,11 @@ pub(in crate::cli) struct KeyFlags {
 impl KeyFlags {
     pub(in crate::cli) fn is_given(&self) -> bool {
         self.encryption_key_file.is_some()
+    }
+
+    /// Refuses an `output` that is the key file. Nothing could decrypt it afterwards, nor any earlier backup.
+    pub(in crate::cli) fn protect_from(&self, output: &Path) -> Result<(), CliError> {
+        refuse_to_replace(output, self.encryption_key_file.as_deref(), "--encryption-key-file")
     }
 
     /// Returns the plaintext of the input at `path`. The key file is read only if that is encrypted.

@@ -79,6 +79,7 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
         if let Some(path) = args.file.as_deref().filter(|_| keyring.is_empty()) {
             refuse_encrypted_name(path, "pass --encryption-key-file")?;
         }
+        args.file.as_deref().map_or(Ok(()), |path| args.keys.protect_from(path))?;
         let destination = args.file.as_deref().map(Destination::of).transpose()?;
         let is_output = matches!(destination, Some(Destination::Output));
         let mut sink = match (destination, &shelf) {

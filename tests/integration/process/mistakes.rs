@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::scripting::{check, shell};
-use crate::harness::Cluster;
+use crate::harness::{Cluster, until};
 
 /// Checks that `script` is refused without any effect on the store, and returns what it prints with `--yes`.
 #[track_caller]
@@ -110,4 +110,36 @@ fn tls_settings_that_no_endpoint_would_use_stop_the_command() {
     let cluster = Cluster::start(1);
     check(&cluster, "$K put k v --tls-ca ca.crt --endpoints http://$KUBERAFT_ENDPOINTS", 2, "Write https://");
     check(&cluster, "$K get k", 1, "there is no key");
+}
+
+#[test]
+fn no_output_replaces_the_key_or_the_backup_that_the_command_reads() {
+    let cluster = Cluster::start(1);
+    check(
+        &cluster,
+        "$K put k v && $K snapshot keygen key && $K snapshot save backup && cat key backup > both",
+        0,
+        "",
+    );
+    for command in [
+        "export --from backup -o ./backup",
+        "export --encryption-key-file key -o key",
+        "snapshot save key --encryption-key-file key",
+    ] {
+        check(&cluster, &format!("$K {command}"), 2, "choose another name");
+    }
+    check(&cluster, "cat key backup | cmp - both", 0, "");
+}
+
+#[test]
+fn no_older_backup_stands_in_for_a_link_whose_target_is_missing() {
+    let cluster = Cluster::start(1);
+    check(&cluster, "$K put k old && $K snapshot save --to place && ls place > older", 0, "");
+    // Backups are named by the second.
+    let second = jiff::Timestamp::now().as_second();
+    until("the next second", || (jiff::Timestamp::now().as_second() > second).then_some(()));
+    check(&cluster, "$K put k new && $K snapshot save --to place", 0, "");
+    check(&cluster, "ln -sf /nonexistent place/$(ls place | grep -vFf older)", 0, "");
+    check(&cluster, "$K get k --from place", 1, "--accept-end");
+    check(&cluster, "$K get k --from place --accept-end", 0, "old");
 }

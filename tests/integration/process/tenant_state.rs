@@ -261,6 +261,50 @@ fn a_logout_ends_one_login_at_every_member_and_through_restarts() {
     }
 }
 
+#[test]
+fn a_waiter_that_loses_its_login_leaves_the_queue() {
+    let cluster = start(1, &[]);
+    let node = &cluster.nodes[0];
+    add_users(node);
+    // All keys from `l` on.
+    let permission = json!({"permType": "READWRITE", "key": "bA==", "range_end": "AA=="});
+    auth(node, "role/grant", &basic("root"), &json!({"name": "ann", "perm": permission}));
+    let lock = |user: &str, lease: u64| {
+        must(node, "POST /v3/lease/grant", &basic(user), &json!({"ID": lease, "TTL": 3600}).to_string());
+        call(node, "POST /v3/lock/lock", &basic(user), &json!({"name": "bA==", "lease": lease}).to_string()).0
+    };
+    let await_queue = |length: u64| {
+        until(format!("the queue has {length} keys"), || {
+            (must(node, "GET /v1/kv?prefix=l/", &basic("root"), "")["count"] == length).then_some(())
+        });
+    };
+    assert_eq!(lock("root", 1), 200);
+    std::thread::scope(|scope| {
+        let waiter = scope.spawn(|| lock("ann", 2));
+        await_queue(2);
+        auth(node, "user/changepw", &basic("root"), &json!({"name": "ann", "password": "other"}));
+        assert_eq!(waiter.join().unwrap(), 401);
+    });
+    await_queue(1);
+}
+
+#[test]
+fn no_route_continues_after_a_revision_that_a_restore_has_lost_or_that_never_was() {
+    let mut cluster = start(1, &[]);
+    let restored = must(&cluster.nodes[0], "PUT /v1/kv/k", "", "old")["revision"].take();
+    cluster.insist(&["snapshot", "save", "backup"], &[]);
+    let lost = must(&cluster.nodes[0], "PUT /v1/kv/k", "", "new")["revision"].take();
+    let future = "Last-Event-ID: 600\r\n";
+    assert_eq!(call(&cluster.nodes[0], "GET /v1/watch?key=k", future, "").0, 410);
+    restore(&mut cluster, "backup");
+    let node = &cluster.nodes[0];
+    let current = must(node, "PUT /v1/kv/other", "", "v")["revision"].take();
+    for route in ["changes?prefix=k", "history?key=k"] {
+        let status = |since: &Value| call(node, &format!("GET /v1/{route}&since={since}"), "", "").0;
+        assert_eq!([&restored, &lost, &current].map(status), [200, 410, 200], "{route}");
+    }
+}
+
 /// A JWT for `ann`, as any cluster with the same key would issue at this auth revision.
 fn jwt_at(revision: u64) -> String {
     let parts = [json!({"alg": "HS256"}), json!({"username": "ann", "revision": revision})];

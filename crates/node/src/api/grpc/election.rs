@@ -26,6 +26,12 @@ impl Call {
 fn place(leader: Option<LeaderKey>) -> Result<QueuePlace, Status> {
     let leader = leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))?;
     let created = Revision(u64::try_from(leader.rev).unwrap_or(0));
+    // Only a missing key has that revision. So `Proclaim` would create the key, and `Resign` would succeed and leave it there.
+    if created == Revision(0) {
+        return Err(Status::invalid_argument(
+            "\"leader.rev\" must be provided: pass the leader key as Campaign has returned it",
+        ));
+    }
     Ok(QueuePlace { key: leader.key, created, lease: lease_id(leader.lease) })
 }
 
@@ -72,14 +78,7 @@ impl Call {
 
     pub(super) async fn resign(&self, request: ResignRequest) -> Result<ResignResponse, Status> {
         let ResignRequest { leader } = request;
-        let place = place(leader)?;
-        // It would match no key, and the client would go on leading after a call that has succeeded.
-        if place.created == Revision(0) {
-            return Err(Status::invalid_argument(
-                "\"leader.rev\" must be provided: pass the leader key as Campaign has returned it",
-            ));
-        }
-        let revision = self.service.queues().leave(&self.permit, &place).await?;
+        let revision = self.service.queues().leave(&self.permit, &place(leader)?).await?;
         Ok(ResignResponse { header: self.header(revision)? })
     }
 }

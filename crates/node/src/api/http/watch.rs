@@ -51,7 +51,11 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
             return Err(Problem::bad_request("a watch needs exactly one of `key` and `prefix`"));
         }
     };
-    let since = last_event_id(request.headers())?.map(Revision).or(parameters.since);
+    let resumed = last_event_id(request.headers())?.map(Revision);
+    if let Some(seen) = resumed {
+        check_was_reached(call, seen).await?;
+    }
+    let since = resumed.or(parameters.since);
     let asked_interval = request.headers().get(X_PROGRESS).cloned();
     let interval = asked_interval.as_ref().map_or(Ok(PROGRESS_INTERVAL), parse_interval)?;
     if asked_interval.is_some() && call.terms.requires_leader {
@@ -91,6 +95,24 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
         (X_REVISION, replica.summary().revision.to_string()),
     ];
     Ok((headers, origin, asked_interval.map(|asked| [(X_PROGRESS, asked)]), body).into_response())
+}
+
+/// Refuses to resume after an event that this cluster cannot have sent. The watch would confirm that revision, and skip all
+/// changes up to it.
+async fn check_was_reached(call: &Call, seen: Revision) -> Result<(), RequestError> {
+    if seen <= call.service.handle()?.summary().revision {
+        return Ok(());
+    }
+    // This member may only lag. If it cannot find out, it has no leader, and the watch ends soon.
+    match call.service.keys().time_of_revision(&call.permit, seen, call.time(None).deadline()).await {
+        Err(error) if error.code() == ErrorCode::FutureRevision => Err(RequestError::new(
+            ErrorCode::Compacted,
+            format!(
+                "`Last-Event-ID` names revision {seen}, which this cluster has not reached: list the keys again"
+            ),
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn parse_interval(seconds: &HeaderValue) -> Result<Duration, Problem> {

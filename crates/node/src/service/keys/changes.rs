@@ -5,7 +5,7 @@ use kuberaft_backup::internal::rfc3339;
 use tokio::time::Instant;
 
 use super::KeyOps;
-use super::history::compacted;
+use super::history::{check_not_lost, compacted};
 use crate::client::internal::{ChangePage, ChangesFrom, KeyChange};
 use crate::client::wire::Text;
 use crate::kv::internal::{changes_after, time_of_revision};
@@ -71,6 +71,9 @@ impl ChangeQuery {
                 RequestError::new(ErrorCode::Invalid, "`cursor` does not come from a listing of changes")
             })?,
         };
+        if matches!(self.from, ChangesFrom::Cursor(_)) {
+            check_not_lost(view, Revision(from.0.saturating_sub(1)))?;
+        }
         let mut page =
             ChangePage { revision: view.revision(), compact_revision: floor, ..ChangePage::default() };
         let mut key_bytes = 0;

@@ -108,6 +108,12 @@ pub(super) fn check_retained(view: &View, at: Revision) -> Result<(), RequestErr
     view.check_available(at).map_err(|_| compacted(view.first_available(at)))
 }
 
+/// Refuses the changes after a revision that a restore has lost. They would not show that the keys went back.
+pub(super) fn check_not_lost(view: &View, since: Revision) -> Result<(), RequestError> {
+    // Below that, the history itself decides: it still has the changes of the compact revision.
+    if since < view.compact_revision() { Ok(()) } else { check_retained(view, since) }
+}
+
 /// Returns the error for a revision that is gone. `next` is the first later one that is not.
 pub(in crate::service) fn compacted(next: Revision) -> RequestError {
     let error = RevisionError::Compacted;
@@ -150,6 +156,7 @@ fn page(
     if since.is_none() && floor > Revision(0) {
         page.oldest = view.get_at(key, floor)?.filter(|row| row.mod_revision() < floor).cloned();
     }
+    check_not_lost(view, since.unwrap_or_default())?;
     let (mut bytes, from) = (0, since.map_or(floor, |since| Revision(since.0.saturating_add(1))));
     for (scanned, change) in view.changes(from).map_err(|_| compacted(floor))?.enumerate() {
         if scanned % BATCH_CHANGES == 0 && is_cancelled() {

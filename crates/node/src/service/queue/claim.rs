@@ -141,13 +141,28 @@ impl KeyWriter {
     }
 
     async fn write(&self, command: &Command, bound: Option<LogIndex>) -> Result<TxnResult, RequestError> {
-        let permit = Permit { bound, ..self.permit.clone() };
-        self.queues.keys.write(&permit, command.clone(), self.queues.local.step_deadline()).await
+        self.write_as(&Permit { bound, ..self.permit.clone() }, command).await
+    }
+
+    async fn write_as(&self, permit: &Permit, command: &Command) -> Result<TxnResult, RequestError> {
+        self.queues.keys.write(permit, command.clone(), self.queues.local.step_deadline()).await
+    }
+
+    /// The call may have ended because its user has lost the right to this key. The key must go all the same, or it would
+    /// get the lock with nobody waiting for it.
+    async fn delete_own(&self, delete: &Command) -> Result<TxnResult, RequestError> {
+        match self.write(delete, None).await {
+            Err(refusal) if refusal.is_denial() => self.write_as(&Permit::member(), delete).await,
+            deleted => deleted,
+        }
     }
 
     async fn leave(self: Arc<Self>, mut written: Option<Written>, pending: Option<PendingWrite>) {
         if let Some(PendingWrite { command, bound }) = pending {
-            written = self.insist(&command, Some(bound)).await.and_then(|result| self.written(&result));
+            written = self
+                .insist(|| self.write(&command, Some(bound)))
+                .await
+                .and_then(|result| self.written(&result));
         }
         let Some(written) = written.filter(|written| !written.may_be_held) else { return };
         let mut delete = smallvec![Op::Delete(Keys::One(self.key.clone()))];
@@ -161,16 +176,20 @@ impl KeyWriter {
         if !self.entry.begin_delete(written.created) {
             return;
         }
-        if self.insist(&self.only_if(still_own(&self.queues, written), delete).into(), None).await.is_none() {
+        let delete = self.only_if(still_own(&self.queues, written), delete).into();
+        if self.insist(|| self.delete_own(&delete)).await.is_none() {
             // The last attempt may still be on its way, so the entry stays.
             tokio::time::sleep(DELETE_LIFETIME).await;
         }
     }
 
     /// Repeats a write through an outage, which is what ends most calls early.
-    async fn insist(&self, command: &Command, bound: Option<LogIndex>) -> Option<TxnResult> {
+    async fn insist<F>(&self, write: impl Fn() -> F) -> Option<TxnResult>
+    where
+        F: Future<Output = Result<TxnResult, RequestError>>,
+    {
         for pause in Backoff::REQUEST.within(PATIENCE) {
-            let error = match self.write(command, bound).await {
+            let error = match write().await {
                 Ok(result) => return Some(result),
                 Err(error) => error,
             };

@@ -262,10 +262,6 @@ impl QueueOps {
         place: &QueuePlace,
         value: Bytes,
     ) -> Result<Revision, QueueError> {
-        // A missing key has the create revision 0, so the condition would let anybody create it.
-        if place.created == Revision(0) {
-            return Err(QueueError::NotQueued);
-        }
         // A request that leaves the lease out must not detach the key, or a leader that dies would never be replaced.
         let lease = Some(place.lease).filter(|lease| *lease != LeaseId::NONE);
         let put = Op::Put { key: place.key.clone(), value: Some(value), lease };

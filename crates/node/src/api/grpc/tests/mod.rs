@@ -169,7 +169,7 @@ async fn no_call_that_leaves_out_a_lease_or_a_revision_holds_a_key_for_ever() {
     elections.proclaim(proclaim(LeaderKey { lease: 0, ..leader.clone() })).await.unwrap();
     let never_campaigned = LeaderKey { key: "e/other".into(), ..LeaderKey::default() };
     let refusal = elections.proclaim(proclaim(never_campaigned)).await.unwrap_err();
-    assert_eq!(refusal.message(), "election: not leader");
+    assert!(refusal.message().contains("as Campaign has returned it"), "{refusal}");
     let resign = ResignRequest { leader: Some(LeaderKey { rev: 0, ..leader.clone() }) };
     assert_eq!(elections.resign(resign).await.unwrap_err().code(), Code::InvalidArgument);
 
