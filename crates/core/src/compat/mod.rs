@@ -70,14 +70,25 @@ pub fn released_record(record: StateRecord) -> Option<Record> {
         StateRecord::Lease(lease) => Record::Lease(lease),
         StateRecord::Outcome(outcome) => Record::Outcome(outcome),
         StateRecord::Access(access) => Record::Outcome(Arc::clone(access.spelling())),
-        StateRecord::AccessDelta(delta) => Record::Outcome(Arc::clone(
-            AccessRecord::of_any_size(delta.result.as_ref()?, delta.index).spelling(),
-        )),
-        StateRecord::Time(_)
+        StateRecord::AccessDelta(_)
+        | StateRecord::Deletions(_)
+        | StateRecord::Time(_)
         | StateRecord::Owner(_)
         | StateRecord::Eviction(_)
         | StateRecord::MemoryQuota(_) => return None,
     })
+}
+
+/// Converts the changes that have led to `state`. Of several changes of access, only the last is left, as the whole state.
+#[must_use]
+pub fn released_changes(state: &View, changes: &[StateRecord]) -> Vec<Record> {
+    let whole = |record| match record {
+        StateRecord::AccessDelta(delta) if delta.index == state.access_index() => {
+            StateRecord::Access(AccessRecord::of_any_size(state.access(), delta.index))
+        }
+        record => record,
+    };
+    changes.iter().flat_map(StateRecord::stored).map(whole).filter_map(released_record).collect()
 }
 
 /// Converts a result, of which [`AccessError::of`] then finds the denial.
@@ -172,10 +183,14 @@ impl AccessError {
 }
 
 /// Runs `change`, and appends the records that it makes to `changes`.
-fn recording<T>(changes: &mut Vec<Record>, change: impl FnOnce(&mut Vec<StateRecord>) -> T) -> T {
+fn recording<T>(
+    store: &mut Store,
+    changes: &mut Vec<Record>,
+    change: impl FnOnce(&mut Store, &mut Vec<StateRecord>) -> T,
+) -> T {
     let mut made = Vec::new();
-    let result = change(&mut made);
-    changes.extend(made.into_iter().filter_map(released_record));
+    let result = change(store, &mut made);
+    changes.extend(released_changes(store, &made));
     result
 }
 
@@ -197,7 +212,7 @@ impl Store {
         command: Command,
         changes: &mut Vec<Record>,
     ) -> Answer {
-        recording(changes, |made| self.execute_command(at, time, command, made))
+        recording(self, changes, |store, made| store.execute_command(at, time, command, made))
     }
 
     /// As [`Store::apply`], with the limits of `level`. Neither checks a permission; [`Store::submit`] does.
@@ -212,7 +227,7 @@ impl Store {
         command: Command,
         changes: &mut Vec<Record>,
     ) -> Answer {
-        recording(changes, |made| self.execute_at_level(level, at, time, command, made))
+        recording(self, changes, |store, made| store.execute_at_level(level, at, time, command, made))
     }
 
     /// Applies a command of a migrated log as [`Store::apply`] does, and forgets the history before it.
@@ -226,7 +241,7 @@ impl Store {
         command: Command,
         changes: &mut Vec<Record>,
     ) -> Answer {
-        recording(changes, |made| self.execute_migrated(at, time, command, made))
+        recording(self, changes, |store, made| store.execute_migrated(at, time, command, made))
     }
 
     /// Applies a submission if its principal may make it. Otherwise as [`Store::apply_at_level`].
@@ -241,7 +256,9 @@ impl Store {
         submission: Submission,
         changes: &mut Vec<Record>,
     ) -> Answer {
-        released_answer(recording(changes, |made| self.execute(level, at, time, submission, made)))
+        released_answer(recording(self, changes, |store, made| {
+            store.execute(level, at, time, submission, made)
+        }))
     }
 
     /// Takes a record of a checkpoint or a snapshot, in the order of [`View::records`].

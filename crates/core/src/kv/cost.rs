@@ -3,7 +3,10 @@
 //! An estimate is an upper bound and takes logarithmic time. It depends only on the replicated state, never on what a
 //! replica has swept, because apply refuses an entry by it. Changing a weight therefore needs a feature level.
 
-use super::{Action, Compare, CompareTarget, Filter, Keys, Op, RangeRequest, SortBy, Txn, View, Work};
+use super::range::ranked_bytes;
+use super::{
+    Action, Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Row, SortBy, Txn, View, Work,
+};
 use crate::types::{LeaseId, Revision};
 
 /// Work that a thread may do while others wait for it: a few hundred microseconds.
@@ -32,6 +35,44 @@ impl View {
     #[must_use]
     pub fn is_brief_txn(&self, txn: &Txn) -> bool {
         self.spend_on_txn(txn, BRIEF).is_some()
+    }
+
+    /// The most memory that reading a range takes: the list of its rows, and their sort.
+    #[must_use]
+    pub fn range_memory_bytes(&self, request: &RangeRequest) -> usize {
+        if request.count_only || matches!(request.keys, Keys::One(_)) {
+            return 0;
+        }
+        let deleted_since =
+            if request.at == Revision(0) { 0 } else { self.history_counts(request.at).0.deletions };
+        let rows = self.count(&request.keys) + deleted_since;
+        let rows = if request.limit == 0 { rows } else { rows.min(request.limit) };
+        usize::try_from(rows).unwrap_or(usize::MAX)
+            * (size_of::<Row>() + request.sort.map_or(0, ranked_bytes))
+    }
+
+    /// The same for a transaction, whichever branches it takes.
+    #[must_use]
+    pub fn txn_memory_bytes(&self, txn: &Txn) -> usize {
+        let of_op = |op: &Op| match op {
+            Op::Range(request) => self.range_memory_bytes(request),
+            Op::Txn(txn) => self.txn_memory_bytes(txn),
+            Op::Put { .. } | Op::Delete(_) => 0,
+        };
+        let of_branch = |ops: &Ops| ops.iter().map(of_op).sum::<usize>();
+        of_branch(&txn.success).max(of_branch(&txn.failure))
+    }
+
+    /// The bytes of the values that a transaction's puts leave as they are, whichever branches it takes.
+    #[must_use]
+    pub fn kept_value_bytes(&self, txn: &Txn) -> u64 {
+        let of_op = |op: &Op| match op {
+            Op::Put { key, value: None, .. } => self.get(key).map_or(0, |row| row.value_len() as u64),
+            Op::Txn(txn) => self.kept_value_bytes(txn),
+            Op::Put { .. } | Op::Delete(_) | Op::Range(_) => 0,
+        };
+        let of_branch = |ops: &Ops| ops.iter().map(of_op).sum::<u64>();
+        of_branch(&txn.success).max(of_branch(&txn.failure))
     }
 
     /// Subtracts the cost of a transaction from `left`. Returns `None` as soon as that is used up.

@@ -31,6 +31,7 @@ impl StateRecord {
     pub fn add_to(&self, state: &mut RecordDigest) {
         let digest = match self {
             Self::Row(row) => row.digest(),
+            Self::Deletions(_) => return self.stored().for_each(|record| record.add_to(state)),
             Self::Compaction(revision) => return state.compact_revision = *revision,
             Self::Quota(quota) => digest_quota(*quota),
             Self::Lease(lease) => digest_lease(lease),

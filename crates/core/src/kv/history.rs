@@ -23,8 +23,12 @@ pub struct RowChange {
 pub(super) struct RowSum {
     /// What they take, encoded.
     pub(super) bytes: u64,
-    /// What the memory quota counts.
+    /// The same, with a stub in place of each large value.
     pub(super) resident_bytes: u64,
+    /// See [`Row::footprint`].
+    pub(super) footprint: u64,
+    /// See [`Row::key_footprint`]. It means something only for the newest rows of keys.
+    pub(super) key_footprint: u64,
     /// What compression takes off `bytes`. It may differ among replicas, so apply decides nothing by it.
     pub(super) saved_bytes: u64,
     /// Sum of their digests.
@@ -37,6 +41,8 @@ impl RowSum {
         Self {
             bytes: bytes as u64,
             resident_bytes: super::quota::resident_bytes(row, bytes) as u64,
+            footprint: row.footprint(),
+            key_footprint: row.key_footprint(),
             saved_bytes: row.saved_bytes() as u64,
             digest: row.digest(),
         }
@@ -47,6 +53,8 @@ impl AddAssign for RowSum {
     fn add_assign(&mut self, other: Self) {
         self.bytes = self.bytes.wrapping_add(other.bytes);
         self.resident_bytes = self.resident_bytes.wrapping_add(other.resident_bytes);
+        self.footprint = self.footprint.wrapping_add(other.footprint);
+        self.key_footprint = self.key_footprint.wrapping_add(other.key_footprint);
         self.saved_bytes = self.saved_bytes.wrapping_add(other.saved_bytes);
         self.digest = self.digest.wrapping_add(other.digest);
     }
@@ -56,6 +64,8 @@ impl SubAssign for RowSum {
     fn sub_assign(&mut self, other: Self) {
         self.bytes = self.bytes.wrapping_sub(other.bytes);
         self.resident_bytes = self.resident_bytes.wrapping_sub(other.resident_bytes);
+        self.footprint = self.footprint.wrapping_sub(other.footprint);
+        self.key_footprint = self.key_footprint.wrapping_sub(other.key_footprint);
         self.saved_bytes = self.saved_bytes.wrapping_sub(other.saved_bytes);
         self.digest = self.digest.wrapping_sub(other.digest);
     }
@@ -229,7 +239,7 @@ impl History {
         ChangeCounts { changes: self.pushed.changes - changes, deletions: self.pushed.deletions - deletions }
     }
 
-    fn sum_before(&self, revision: Revision) -> RowSum {
+    pub(super) fn sum_before(&self, revision: Revision) -> RowSum {
         let end = first_of(revision);
         let chunk = self.chunk_of(end);
         let mut sum = self.full.sum_before(&chunk.first);
@@ -257,9 +267,15 @@ impl History {
         more
     }
 
-    /// Returns this history with the earlier compact revision `revision`. It lacks what was swept since.
-    pub(super) fn uncompacted(&self, revision: Revision) -> Self {
-        Self { compacted: revision, forgotten: self.sum_before(revision), ..self.clone() }
+    /// Returns only the changes from `revision` on, which may be compacted. Nothing since may be swept yet.
+    ///
+    /// It leaves out earlier ones that are not swept yet either, which it would keep in memory.
+    pub(super) fn tail(&self, revision: Revision) -> Self {
+        let first = self.chunk_of(first_of(revision));
+        let full =
+            if Arc::ptr_eq(first, &self.last) { Tree::default() } else { self.full.tail(&first.first) };
+        let tail = Self { full, last: Arc::clone(&self.last), pushed: self.pushed, ..Self::default() };
+        Self { compacted: revision, forgotten: tail.sum_before(revision), ..tail }
     }
 
     /// Whether [`History::release_previous`] has something to do.

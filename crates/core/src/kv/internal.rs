@@ -13,6 +13,7 @@ pub use super::codec::{
     decode_entry, decode_outline,
 };
 pub use super::follow::abridged::{ABRIDGED_LEVEL, AbridgedRevision};
+pub use super::footprint::FOOTPRINT_LEVEL;
 pub use super::forgotten::{BOUND_LEVEL, bound_of, with_bound};
 pub use super::holdings::{
     Holding, evicts_few, lease_bytes, leases_of_user, outcomes_of_user, pinned_of_user, user_of_lease,
@@ -33,6 +34,7 @@ pub use super::times::{
     TimeError, TimeMark, mark_time, revision_at, revision_by, snapshot_bytes_max, stored_bytes,
     time_of_revision,
 };
+pub use super::txn::KEPT_BYTES_MAX;
 pub use super::values::compression::{COMPRESSION_LEVEL, compress};
 pub use super::values::{
     ApplyHold, CacheUsage, Caching, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, LARGE_VALUE_BYTES, NOWHERE,
@@ -43,7 +45,7 @@ pub use super::view::{compacted_rows_at, row_estimate};
 pub use super::watch::compacted::{CompactedHistory, keep_compacted, release_compacted};
 use super::{Answer, Command, Keys, MigratedState, Model, Row, Store, Submission, View, WatchHub, WatcherId};
 #[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::{released_answer, released_record, whole_access};
+pub use crate::compat::{released_answer, released_changes, released_record, whole_access};
 use crate::types::{FeatureLevel, LogIndex, LogTime, Revision};
 pub use crate::wall_time::{
     CLOCK_TOLERANCE, ClockPeriod, ClockReading, TIME_LEVEL, TimeLocation, WallTime, locate, proposed_bytes,
@@ -65,12 +67,6 @@ pub fn changes_after(view: &View, revision: Revision) -> u64 {
 #[must_use]
 pub fn watched_keys(hub: &WatchHub, id: WatcherId) -> Option<&Keys> {
     hub.keys_of(id)
-}
-
-/// Whether a watcher reads from the history. Only there is the size of a delivery unbounded, because a revision is not split.
-#[must_use]
-pub fn is_watcher_behind(hub: &WatchHub, id: WatcherId) -> bool {
-    hub.is_behind(id)
 }
 
 /// Changes a [`Store`]. Each method is documented at the store's private method of the same name, and appends the records of

@@ -6,16 +6,20 @@ use smallvec::SmallVec;
 
 use super::access::{AccessError, Growth};
 use super::digest::digest_action;
+use super::footprint::FOOTPRINT_LEVEL;
 use super::holdings::Payer;
 use super::lease::new_lease_id;
 use super::outcomes::tables::OutcomeKind;
 use super::submission::{SubmitError, SubmitResult};
-use super::txn::{CHANGES_MAX, ROWS_MAX, SCAN_LIMIT_LEVEL, SCANNED_MAX};
+use super::txn::{CHANGES_MAX, KEPT_BYTES_MAX, ROWS_MAX, SCAN_LIMIT_LEVEL, SCANNED_MAX};
 use super::{
     Action, Answer, Command, Compare, CompareTarget, Keys, LeaseRecord, Op, OpResult, RangeResult,
     Remembered, RevisionError, Row, RowChange, StateRecord, Store, Txn, TxnError, TxnResult, View,
 };
 use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime, Revision, RowRevision};
+
+/// A delete of more keys reports them as one record, and returns them only to a client that has asked.
+const BULK_KEYS_MIN: usize = 1 << 16;
 
 /// What decides how a command is charged.
 #[derive(Clone, Copy)]
@@ -23,11 +27,13 @@ pub(super) struct Terms<'a> {
     pub(super) level: FeatureLevel,
     pub(super) payer: Payer<'a>,
     pub(super) outcome_kind: OutcomeKind,
+    /// Whether the client gets what deleted keys held.
+    pub(super) shows_previous: bool,
 }
 
 impl Terms<'_> {
     fn unlimited(level: FeatureLevel) -> Self {
-        Self { level, payer: Payer::Nobody, outcome_kind: OutcomeKind::Evictable }
+        Self { level, payer: Payer::Nobody, outcome_kind: OutcomeKind::Evictable, shows_previous: true }
     }
 }
 
@@ -87,6 +93,7 @@ impl Store {
         command: Command,
         changes: &mut Vec<StateRecord>,
     ) -> SubmitResult {
+        self.set_level(terms.level);
         let answer = self.apply_once(terms, at, time, command, changes);
         self.keep_quota(at, changes);
         answer
@@ -94,13 +101,13 @@ impl Store {
 
     fn apply_once(
         &mut self,
-        Terms { level, payer, outcome_kind }: Terms<'_>,
+        Terms { level, payer, outcome_kind, shows_previous }: Terms<'_>,
         at: LogIndex,
         time: LogTime,
         command: Command,
         changes: &mut Vec<StateRecord>,
     ) -> SubmitResult {
-        let bounds = Bounds::of_entry(level);
+        let bounds = Bounds::of_entry(level, shows_previous);
         let Command { action, idempotency_key } = command;
         let Some(idempotency_key) = idempotency_key else {
             return self.act_for(payer, bounds, at, &action, changes);
@@ -237,9 +244,10 @@ impl Store {
         let Some(lease) = self.lease(id) else {
             return OpResult::Delete { deleted: 0, previous: Vec::new() };
         };
-        let rows = lease.rows().cloned().collect();
+        let mut rows = Vec::with_capacity(lease.key_count());
+        rows.extend(lease.rows().cloned());
         let mut next = RowRevision { main: self.revision().next(), sub: 0 };
-        let result = self.delete(rows, &mut next, changes);
+        let result = self.delete(rows, false, &mut next, changes);
         self.change_lease(LeaseRecord { index, id, ttl_seconds: 0, remaining_seconds: 0 }, changes);
         result
     }
@@ -267,6 +275,9 @@ impl Store {
         self.plan(bounds, txn, &mut plan)?;
         if plan.changes > bounds.changes_max {
             return Err(TxnError::TooManyChanges);
+        }
+        if plan.keeps_values && self.kept_value_bytes(txn) > bounds.kept_bytes_max {
+            return Err(TxnError::KeepsTooMuch);
         }
         if plan.puts > 0 && (self.is_full() || !self.has_room_for(&plan.growth)) {
             return Err(TxnError::QuotaExceeded);
@@ -313,6 +324,7 @@ impl Store {
                     }
                     plan.changes += 1;
                     plan.puts += 1;
+                    plan.keeps_values |= value.is_none();
                     self.plan_growth(key, value.as_deref(), &mut plan.growth);
                 }
                 Op::Delete(keys) => plan.changes += self.count(keys),
@@ -385,7 +397,7 @@ impl Store {
                     self.note(change, next, changes);
                     OpResult::Put { create_revision, version, previous }
                 }
-                Op::Delete(keys) => self.delete(self.rows(keys).cloned().collect(), next, changes),
+                Op::Delete(keys) => self.delete(self.doomed(keys), bounds.shows_previous, next, changes),
                 Op::Range(_) if (bounds.is_cancelled)() => OpResult::Range(RangeResult::default()),
                 Op::Range(request) => OpResult::Range(self.range(request).expect("checked by the plan")),
                 Op::Txn(txn) => OpResult::Txn(Box::new(self.run(bounds, txn, unmet_compares, next, changes))),
@@ -394,26 +406,52 @@ impl Store {
         TxnResult { revision: self.revision(), unmet, results }
     }
 
+    /// The newest rows of keys that are to be deleted. A list that grew by doubling would take three times the memory.
+    fn doomed(&self, keys: &Keys) -> Vec<Row> {
+        let count = if matches!(keys, Keys::One(_)) { 0 } else { self.count(keys) };
+        let mut rows = Vec::with_capacity(usize::try_from(count).unwrap_or_default());
+        rows.extend(self.rows(keys).cloned());
+        rows
+    }
+
     /// Deletes keys, of which these are the newest rows.
     fn delete(
         &mut self,
-        previous: Vec<Row>,
+        mut rows: Vec<Row>,
+        shows_previous: bool,
         next: &mut RowRevision,
         changes: &mut Vec<StateRecord>,
     ) -> OpResult {
-        for row in &previous {
-            let at = *next;
-            let change = self.now.change(row.key(), |_| Row::deletion(at, row.key()));
-            self.note(change, next, changes);
+        let deleted = rows.len() as u64;
+        if rows.len() < BULK_KEYS_MIN {
+            changes.extend(rows.iter().map(|row| StateRecord::Row(self.delete_key(row.key(), next))));
+            return OpResult::Delete { deleted, previous: rows };
         }
-        OpResult::Delete { deleted: previous.len() as u64, previous }
+        let previous = if shows_previous { rows.clone() } else { Vec::new() };
+        for row in &mut rows {
+            *row = self.delete_key(row.key(), next);
+        }
+        changes.push(StateRecord::Deletions(rows));
+        OpResult::Delete { deleted, previous }
+    }
+
+    fn delete_key(&mut self, key: &[u8], next: &mut RowRevision) -> Row {
+        let at = *next;
+        let change = self.now.change(key, |_| Row::deletion(at, key));
+        self.remember(change, next)
     }
 
     pub(super) fn note(&mut self, change: RowChange, next: &mut RowRevision, changes: &mut Vec<StateRecord>) {
+        changes.push(StateRecord::Row(self.remember(change, next)));
+    }
+
+    /// Adds a change to the history, and returns its row.
+    fn remember(&mut self, change: RowChange, next: &mut RowRevision) -> Row {
         self.now.revision = next.main;
         *next = next.next();
-        changes.push(StateRecord::Row(change.row.clone()));
+        let row = change.row.clone();
         self.now.remember(change);
+        row
     }
 }
 
@@ -436,7 +474,13 @@ impl View {
     /// A transaction that changes something.
     pub fn read_unless(&self, txn: &Txn, is_cancelled: &dyn Fn() -> bool) -> Option<Answer> {
         assert!(txn.is_read_only(), "{txn:?} is to change a view");
-        let bounds = Bounds { changes_max: 0, scanned_max: u64::MAX, is_cancelled };
+        let bounds = Bounds {
+            changes_max: 0,
+            scanned_max: u64::MAX,
+            kept_bytes_max: 0,
+            shows_previous: false,
+            is_cancelled,
+        };
         let answer = Store::of(self.clone()).carry_out(bounds, txn, &mut Vec::new());
         (!is_cancelled()).then_some(answer)
     }
@@ -447,15 +491,18 @@ impl View {
 struct Bounds<'a> {
     changes_max: u64,
     scanned_max: u64,
+    kept_bytes_max: u64,
+    shows_previous: bool,
     /// If true, the remaining scans are skipped and the result is meaningless. Never true for an entry.
     is_cancelled: &'a dyn Fn() -> bool,
 }
 
 impl Bounds<'_> {
-    fn of_entry(level: FeatureLevel) -> Self {
+    fn of_entry(level: FeatureLevel, shows_previous: bool) -> Self {
         let (changes_max, scanned_max) =
             if level < SCAN_LIMIT_LEVEL { (CHANGES_MAX, u64::MAX) } else { (u64::MAX, SCANNED_MAX) };
-        Self { changes_max, scanned_max, is_cancelled: &|| false }
+        let kept_bytes_max = if level < FOOTPRINT_LEVEL { u64::MAX } else { KEPT_BYTES_MAX };
+        Self { changes_max, scanned_max, kept_bytes_max, shows_previous, is_cancelled: &|| false }
     }
 }
 
@@ -467,6 +514,8 @@ struct TxnPlan {
     /// Changes of keys, at most.
     changes: u64,
     puts: u64,
+    /// Whether a put leaves its value as it is.
+    keeps_values: bool,
     growth: Growth,
     /// Rows of the largest range, and of all others together, at most.
     largest_rows: u64,

@@ -82,6 +82,7 @@ impl Store {
                 | StateRecord::Eviction(_)
                 | StateRecord::AccessDelta(_)
                 | StateRecord::MemoryQuota(_)
+                | StateRecord::Deletions(_)
                 | StateRecord::Lease(_)
                 | StateRecord::Access(_) => {}
             }
@@ -156,6 +157,7 @@ impl MigratedState {
             | StateRecord::Eviction(_)
             | StateRecord::AccessDelta(_)
             | StateRecord::MemoryQuota(_)
+            | StateRecord::Deletions(_)
             | StateRecord::Lease(_)
             | StateRecord::Access(_) => return Err("unknown kind"),
         }

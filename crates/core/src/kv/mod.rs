@@ -8,6 +8,7 @@ mod digest;
 mod expiry;
 #[doc(hidden)]
 pub mod follow;
+mod footprint;
 mod forgotten;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
@@ -70,4 +71,4 @@ pub use txn::{
     Action, Answer, Command, Compare, CompareTarget, Op, OpResult, Ops, Relation, Txn, TxnError, TxnResult,
 };
 pub use view::{RevisionError, View};
-pub use watch::{Delivery, WatchHub, WatcherId};
+pub use watch::{Delivery, Unpublished, WatchHub, WatcherId};

@@ -1,5 +1,6 @@
 //! Keeps the state within its quota. This is decided while entries are applied, so all replicas decide the same.
 
+use super::footprint::{FOOTPRINT_LEVEL, LEASE_BYTES};
 use super::values::LARGE_VALUE_BYTES;
 use super::{QuotaRecord, StateRecord, Store};
 use super::{Row, View};
@@ -8,10 +9,10 @@ use crate::types::{LogIndex, Revision};
 
 /// From this level on, a second quota bounds what stays in memory.
 pub const MEMORY_QUOTA_LEVEL: FeatureLevel = FeatureLevel(7);
-/// What that quota counts for a large value.
+/// What that quota counts for a large value below [`FOOTPRINT_LEVEL`].
 const STUB_BYTES: usize = 128;
 
-/// What the memory quota counts for a row whose record has `bytes`.
+/// What it counts there for a row whose record has `bytes`.
 pub(super) fn resident_bytes(row: &Row, bytes: usize) -> usize {
     if bytes >= LARGE_VALUE_BYTES && row.value_len() >= LARGE_VALUE_BYTES {
         bytes - row.value_len() + STUB_BYTES
@@ -25,10 +26,36 @@ pub(super) fn resident_bytes(row: &Row, bytes: usize) -> usize {
 pub fn keeps_history(view: &View, bytes: u64) -> bool {
     let fits = |quota: Option<QuotaRecord>, used: u64| quota.is_none_or(|quota| used + bytes <= quota.bytes);
     fits(view.quota(), view.live_bytes() + view.history_bytes())
-        && fits(view.memory_quota(), view.resident_bytes() + view.resident_history_bytes())
+        && fits(view.memory_quota(), view.memory_bytes() + view.history_memory_bytes())
 }
 
 impl View {
+    /// What the memory quota counts, without history.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        if self.level >= FOOTPRINT_LEVEL { self.footprint() } else { self.resident_bytes() }
+    }
+
+    /// The leases' part of that.
+    #[must_use]
+    pub fn lease_memory_bytes(&self) -> u64 {
+        if self.level >= FOOTPRINT_LEVEL { self.lease_count() * LEASE_BYTES } else { self.leases.bytes() }
+    }
+
+    fn history_memory_bytes(&self) -> u64 {
+        if self.level >= FOOTPRINT_LEVEL {
+            self.history_footprint()
+        } else {
+            self.history_rows().resident_bytes
+        }
+    }
+
+    /// What the memory quota will count once the upgrade is finalized, if it still counts less.
+    #[must_use]
+    pub fn coming_memory_bytes(&self) -> Option<u64> {
+        (self.level < FOOTPRINT_LEVEL).then(|| self.footprint())
+    }
+
     /// Whether a follower must pause, since it cannot compact by itself. A source with the same quotas holds a tenth more than they.
     #[doc(hidden)]
     #[must_use]
@@ -37,7 +64,7 @@ impl View {
             quota.is_some_and(|quota| bytes - bytes / 6 > quota.bytes)
         };
         exceeds(self.quota(), self.live_bytes() + self.history_bytes())
-            || exceeds(self.memory_quota(), self.resident_bytes() + self.resident_history_bytes())
+            || exceeds(self.memory_quota(), self.memory_bytes() + self.history_memory_bytes())
     }
 }
 
@@ -86,7 +113,7 @@ impl Store {
         }
         if let Some(quota) = self.memory_quota()
             && let Some(is_exceeded) =
-                self.keep(quota, self.resident_bytes(), View::resident_history_bytes, changes)
+                self.keep(quota, self.memory_bytes(), View::history_memory_bytes, changes)
         {
             self.change_memory_quota(QuotaRecord { index, is_exceeded, ..quota }, changes);
         }

@@ -105,6 +105,24 @@ struct Ranked<'a> {
     row: &'a Row,
 }
 
+/// What a sort takes for each row that it returns.
+pub(super) fn ranked_bytes(sort: Sort) -> usize {
+    match sort.by {
+        SortBy::Key => 0,
+        SortBy::Version | SortBy::CreateRevision | SortBy::ModRevision => size_of::<Ranked<'_>>(),
+        SortBy::Value => size_of::<Ranked<'_>>() + RANKED_BYTES,
+    }
+}
+
+/// Collects up to `count` items. A list that grew by doubling would take up to three times the memory that was reserved for it.
+fn collect_up_to<T>(items: impl Iterator<Item = T>, count: usize) -> Vec<T> {
+    let mut collected = Vec::with_capacity(count);
+    collected.extend(items.take(count));
+    // A filter may have left few.
+    collected.shrink_to_fit();
+    collected
+}
+
 impl Ord for Ranked<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
         let rest = |view: &View| view.loaded(self.row).value().cmp(view.loaded(other.row).value());
@@ -158,7 +176,7 @@ impl Sort {
         limit: usize,
     ) -> (Vec<Row>, bool) {
         let mut rows = (0..).zip(rows).map(|(place, row)| self.rank(view, place, row)).peekable();
-        let mut selected: Vec<Ranked<'_>> = rows.by_ref().take(limit).collect();
+        let mut selected = collect_up_to(rows.by_ref(), limit);
         let more = rows.peek().is_some();
         if more {
             let mut heap = BinaryHeap::from(selected);
@@ -203,7 +221,8 @@ impl View {
         if *count_only {
             return RangeResult { count, ..RangeResult::default() };
         }
-        let limit = if *limit == 0 { usize::MAX } else { usize::try_from(*limit).unwrap_or(usize::MAX) };
+        let limit =
+            usize::try_from(if *limit == 0 { count } else { count.min(*limit) }).unwrap_or(usize::MAX);
         let rows = if *sort == Some(Sort { by: SortBy::Key, descending: true }) {
             let newest = self.newest_rows_backwards(keys, end.main <= self.revision());
             Box::new(newest.filter_map(move |newest| self.row_before(newest, end)))
@@ -213,13 +232,13 @@ impl View {
         // The index has the order of the keys, in either direction.
         let sort = sort.filter(|sort| sort.by != SortBy::Key);
         if sort.is_none() && *filter == Filter::default() {
-            let rows: Vec<Row> = rows.take(limit).cloned().collect();
+            let rows = collect_up_to(rows.cloned(), limit);
             return RangeResult { more: count > rows.len() as u64, rows, count };
         }
         let mut matching = rows.filter(|row| filter.takes(row)).fuse();
         let (rows, more) = match sort {
             Some(sort) => sort.select(self, matching, limit),
-            None => (matching.by_ref().take(limit).cloned().collect(), matching.next().is_some()),
+            None => (collect_up_to(matching.by_ref().cloned(), limit), matching.next().is_some()),
         };
         RangeResult { rows, count, more }
     }

@@ -14,6 +14,9 @@ use crate::types::{LeaseId, LogIndex, LogTime, Revision};
 pub enum StateRecord {
     /// A change of a key.
     Row(Row),
+    /// The rows of a large delete, in a fifth of the memory that a record for each would take. Only the changes that apply
+    /// reports have these: [`StateRecord::stored`] gives what a checkpoint stores.
+    Deletions(Vec<Row>),
     /// What is only needed to read revisions before this one was forgotten.
     Compaction(Revision),
     /// The quota was set, or its alarm was raised or cleared.
@@ -34,6 +37,17 @@ pub enum StateRecord {
     Eviction(LogIndex),
     /// As [`StateRecord::Quota`], for what stays in memory. Like an owner, it is no part of the digest.
     MemoryQuota(QuotaRecord),
+}
+
+impl StateRecord {
+    /// Returns the records that are stored for it: itself, or each of its deletions.
+    pub fn stored(&self) -> impl Iterator<Item = Self> {
+        let (rows, whole) = match self {
+            Self::Deletions(rows) => (&rows[..], None),
+            whole => (&[][..], Some(whole.clone())),
+        };
+        rows.iter().cloned().map(Self::Row).chain(whole)
+    }
 }
 
 /// Who granted a lease.

@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use super::digest::DIGEST_SCHEME;
 use super::{Command, StateRecord, StoreRules, View};
-use crate::types::{Revision, RowRevision, StateDigest, Term};
+use crate::types::{FeatureLevel, Revision, RowRevision, StateDigest, Term};
 
 /// The applied state.
 #[derive(Debug)]
@@ -74,6 +74,7 @@ impl Store {
                 let change = self.now.change(row.clone().key(), |_| row);
                 self.now.remember(change);
             }
+            StateRecord::Deletions(rows) => rows.into_iter().for_each(|row| self.load(StateRecord::Row(row))),
             StateRecord::Compaction(revision) => {
                 // A checkpoint may have one again that a snapshot came with.
                 if revision > self.compact_revision() {
@@ -91,6 +92,11 @@ impl Store {
             StateRecord::AccessDelta(delta) => self.restore_delta(&delta),
             StateRecord::Outcome(outcome) => self.now.outcomes.add(outcome),
         }
+    }
+
+    /// Takes the cluster's feature level, so that [`View::memory_bytes`] is right before the next command.
+    pub fn set_level(&mut self, level: FeatureLevel) {
+        self.now.level = level;
     }
 
     /// Frees some memory of what a compaction made the store forget: some microseconds of work. False if there is no more

@@ -138,6 +138,7 @@ impl Store {
         if bound.is_some_and(|bound| may_be_forgotten(self, level, at, time, &submission, bound)) {
             return Err(SubmitError::Forgotten);
         }
+        self.set_level(level);
         let revision = self.revision();
         let denied = |refusal| SubmitError::Denied { refusal, revision };
         // Before an outcome is looked up: a repeated request reads its ranges again.
@@ -160,7 +161,9 @@ impl Store {
                 }
                 let was_full = self.is_full();
                 let payer = self.payer(level, submission.principal.as_ref());
-                let terms = Terms { level, payer, outcome_kind: OutcomeKind::of_write(level, bound) };
+                let outcome_kind = OutcomeKind::of_write(level, bound);
+                let terms =
+                    Terms { level, payer, outcome_kind, shows_previous: !submission.shown.is_empty() };
                 self.execute_for(terms, at, time, command, changes).map_err(|error| match error {
                     // The store had room, so it was a tenant's quota.
                     SubmitError::Txn(TxnError::QuotaExceeded) if !was_full => denied(AccessError::OverQuota),
@@ -189,11 +192,7 @@ impl Store {
         if let Some(access) = access.filter(|access| access != self.access()) {
             let record = AccessRecord::new(&access, at)?;
             changes.push(if level >= DELTA_LEVEL && change.is_delta() {
-                StateRecord::AccessDelta(Arc::new(AccessDelta {
-                    index: at,
-                    change: change.clone(),
-                    result: Some(access.clone()),
-                }))
+                StateRecord::AccessDelta(Arc::new(AccessDelta { index: at, change: change.clone() }))
             } else {
                 StateRecord::Access(record.clone())
             });

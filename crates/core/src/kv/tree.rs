@@ -222,6 +222,12 @@ impl<E: Keyed> Tree<E> {
         }
     }
 
+    /// Returns the entries from `key` on, which must be there. The tree is only for reading: its first nodes may be too small.
+    pub(super) fn tail(&self, key: &E::Key) -> Self {
+        let root = self.root.tail(key);
+        Self { sum: root.sum(), root: Arc::new(root) }
+    }
+
     /// Adds an entry, and returns the one that it replaced.
     pub(super) fn insert(&mut self, entry: E) -> Option<E> {
         let copy = entry.clone();
@@ -297,6 +303,22 @@ impl<E: Keyed> TreeNode<E> {
         }
     }
 
+    fn tail(&self, key: &E::Key) -> Self {
+        match self {
+            Self::Leaf(leaf) => {
+                let at = leaf.position(key).unwrap_or_else(|at| at);
+                let tags = leaf.tags.get(at..).unwrap_or_default().to_vec();
+                Self::Leaf(Leaf { entries: leaf.entries[at..].to_vec(), tags })
+            }
+            Self::Inner(subtrees) => {
+                let mut kept = subtrees[subtree_of(subtrees, key)..].to_vec();
+                let first = kept[0].node.tail(key);
+                (kept[0].sum, kept[0].node) = (first.sum(), Arc::new(first));
+                Self::Inner(kept)
+            }
+        }
+    }
+
     /// As [`Tree::put`]. Returns the right half, too, if the node had to split.
     fn put(&mut self, key: &E::Key, make: impl FnOnce(Option<&E>) -> E) -> (Put<E>, Option<Subtree<E>>) {
         match self {
@@ -366,7 +388,8 @@ impl<E: Keyed> Clone for TreeNode<E> {
     /// With room for further items: a node is copied in order to be changed.
     fn clone(&self) -> Self {
         fn copy<T: Clone>(items: &[T]) -> Vec<T> {
-            let mut copy = Vec::with_capacity(SPLIT_AT);
+            // Only a root has so few, and most leases have a tree with one key.
+            let mut copy = Vec::with_capacity(if items.len() < ITEMS_MIN { items.len() } else { SPLIT_AT });
             copy.extend_from_slice(items);
             copy
         }

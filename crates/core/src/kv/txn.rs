@@ -16,6 +16,8 @@ pub(super) const CHANGES_MAX: u64 = 128 << 10;
 pub(super) const SCANNED_MAX: u64 = 1_500_000;
 /// Rows that one transaction may return in addition to its largest range. Every replica holds a pointer to each.
 pub(super) const ROWS_MAX: u64 = 1 << 20;
+/// Bytes of the values that the puts of one transaction may leave as they are. Each is copied, and stays in memory until a checkpoint.
+pub const KEPT_BYTES_MAX: u64 = 16 << 20;
 
 /// What a log entry asks of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -185,7 +187,7 @@ pub enum OpResult {
     Delete {
         /// 0 if there was nothing to delete.
         deleted: u64,
-        /// What they held.
+        /// What they held. After a very large delete, it is empty unless the submission shows them.
         previous: Vec<Row>,
     },
     /// Keys were read.
@@ -195,6 +197,18 @@ pub enum OpResult {
 }
 
 impl TxnResult {
+    /// How many rows its ranges and deletes have returned.
+    #[must_use]
+    pub fn row_count(&self) -> usize {
+        let count = |result: &OpResult| match result {
+            OpResult::Put { .. } => 0,
+            OpResult::Delete { previous, .. } => previous.len(),
+            OpResult::Range(found) => found.rows.len(),
+            OpResult::Txn(result) => result.row_count(),
+        };
+        self.results.iter().map(count).sum()
+    }
+
     /// What is remembered of it: no rows, which could take much memory.
     pub(super) fn without_rows(&self) -> Self {
         let results = self.results.iter().map(|result| match result {
@@ -242,6 +256,13 @@ pub enum TxnError {
          {SCANNED_MAX} if it also writes. Narrow its ranges and compares, or read in a separate request"
     )]
     TooManyRows,
+    /// Its puts would copy too much.
+    #[error(
+        "the puts of the transaction keep more than {} MiB of values with `ignore_value`: change the keys in several \
+         transactions",
+        KEPT_BYTES_MAX >> 20
+    )]
+    KeepsTooMuch,
     /// It adds something, and the state is as large as it may be.
     #[error(
         "the store has reached its quota: delete keys, or raise --quota-bytes on all members. Deletes are \
@@ -285,6 +306,16 @@ impl Txn {
         self.success.iter().chain(&self.failure).all(|op| match op {
             Op::Range(_) => true,
             Op::Txn(txn) => txn.is_read_only(),
+            Op::Put { .. } | Op::Delete(_) => false,
+        })
+    }
+
+    /// Whether any branch reads more than single keys.
+    #[must_use]
+    pub fn reads_ranges(&self) -> bool {
+        self.success.iter().chain(&self.failure).any(|op| match op {
+            Op::Range(request) => !matches!(request.keys, Keys::One(_)),
+            Op::Txn(txn) => txn.reads_ranges(),
             Op::Put { .. } | Op::Delete(_) => false,
         })
     }

@@ -14,7 +14,7 @@ use super::times::TimeMarks;
 use super::tree::{Keyed, Put, Tree};
 use super::values::ValueError;
 use super::{Keys, Lease, QuotaRecord, Row, RowChange, StateRecord, StoreRules};
-use crate::types::{LeaseId, LogIndex, Revision, RowRevision};
+use crate::types::{FeatureLevel, LeaseId, LogIndex, Revision, RowRevision};
 
 /// The state at one moment. Taking one costs the same for any number of keys, and later writes do not change it:
 /// the trees share what is equal.
@@ -32,6 +32,8 @@ pub struct View {
     pub(super) revision: Revision,
     pub(super) quota: Option<QuotaRecord>,
     pub(super) memory_quota: Option<QuotaRecord>,
+    /// The cluster's, which decides what the memory quota counts. No record has it: apply sets it.
+    pub(super) level: FeatureLevel,
     /// Values of this size become [stubs](super::values). It may differ among replicas.
     pub(super) stub_bytes_min: usize,
     /// Where a failed load of a stub is noted.
@@ -91,6 +93,7 @@ impl View {
             revision,
             quota: None,
             memory_quota: None,
+            level: FeatureLevel(0),
             stub_bytes_min: usize::MAX,
             read_failure: None,
             frames: EntryFrames::default(),
@@ -204,12 +207,17 @@ impl View {
 
     /// As [`View::changes`], for a revision that is not compacted.
     pub(super) fn changes_since(&self, from: Revision) -> impl Iterator<Item = &RowChange> {
-        self.history.iter_from(RowRevision { main: from, sub: 0 })
+        self.changes_from(RowRevision { main: from, sub: 0 })
     }
 
-    /// Returns a view that has only the changes, from the earlier compact revision `from` on. Nothing since may be swept yet.
+    /// As [`View::changes_since`], from the middle of a revision on.
+    pub(super) fn changes_from(&self, first: RowRevision) -> impl Iterator<Item = &RowChange> {
+        self.history.iter_from(first)
+    }
+
+    /// Returns a view that has only the changes, from `from` on, which may be compacted. Nothing since may be swept yet.
     pub(super) fn history_from(&self, from: Revision) -> Self {
-        Self { history: self.history.uncompacted(from), rules: self.rules, ..Self::at(self.revision) }
+        Self { history: self.history.tail(from), rules: self.rules, ..Self::at(self.revision) }
     }
 
     /// Counts the changes after a revision, and all that are remembered.
@@ -360,7 +368,7 @@ impl View {
         self.history.bytes()
     }
 
-    /// The quota for [`View::resident_bytes`].
+    /// The quota for [`View::memory_bytes`].
     #[doc(hidden)]
     #[must_use]
     pub fn memory_quota(&self) -> Option<QuotaRecord> {
@@ -371,15 +379,30 @@ impl View {
     #[doc(hidden)]
     #[must_use]
     pub fn resident_bytes(&self) -> u64 {
-        self.rows.resident_bytes + self.leases.bytes() - self.resident_history_bytes()
+        self.live_rows().resident_bytes + self.leases.bytes()
     }
 
     pub(super) fn saved_bytes(&self) -> u64 {
         self.rows.saved_bytes
     }
 
-    pub(super) fn resident_history_bytes(&self) -> u64 {
-        self.history.sum().resident_bytes
+    /// The sum of the keys' newest rows.
+    pub(super) fn live_rows(&self) -> RowSum {
+        let mut live = self.rows;
+        live -= self.history.sum();
+        live
+    }
+
+    /// The sum of the rows that only the history needs.
+    pub(super) fn history_rows(&self) -> RowSum {
+        self.history.sum()
+    }
+
+    /// The same for the changes before a revision.
+    pub(super) fn history_rows_before(&self, revision: Revision) -> RowSum {
+        let mut sum = self.history.sum_before(revision);
+        sum -= self.history.sum_before(self.compact_revision());
+        sum
     }
 
     /// Gives a key the row that `make` makes of what it holds. [`View::remember`] must follow.

@@ -2,22 +2,62 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::{AddAssign, SubAssign};
 use std::sync::{Arc, OnceLock};
 
+use super::{Role, User};
 use crate::kv::codec::Field;
+use crate::kv::footprint::{MEMBERSHIP_BYTES, PERMISSION_BYTES, ROLE_BYTES, USER_BYTES};
 use crate::kv::tree::{Keyed, Tree};
+
+/// A user or a role.
+pub(in crate::kv) trait Named: Field + Clone + PartialEq {
+    /// What it takes in memory, besides the bytes of its names and keys.
+    fn footprint(&self) -> u64;
+}
+
+impl Named for User {
+    fn footprint(&self) -> u64 {
+        USER_BYTES + self.roles.len() as u64 * MEMBERSHIP_BYTES
+    }
+}
+
+impl Named for Role {
+    fn footprint(&self) -> u64 {
+        ROLE_BYTES + self.encoded().len() as u64 * PERMISSION_BYTES
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct ItemSum {
+    count: usize,
+    footprint: u64,
+}
+
+impl AddAssign for ItemSum {
+    fn add_assign(&mut self, other: Self) {
+        *self = Self { count: self.count + other.count, footprint: self.footprint + other.footprint };
+    }
+}
+
+impl SubAssign for ItemSum {
+    fn sub_assign(&mut self, other: Self) {
+        *self = Self { count: self.count - other.count, footprint: self.footprint - other.footprint };
+    }
+}
 
 struct NamedItem<T> {
     name: String,
     value: T,
     /// Both, encoded. The state's digest covers these bytes, and copying them is far quicker than encoding each user again.
     encoded: Vec<u8>,
+    footprint: u64,
 }
 
 impl<T> Keyed for Arc<NamedItem<T>> {
     type Key = str;
     type OwnedKey = Arc<str>;
-    type Sum = usize;
+    type Sum = ItemSum;
 
     fn key(&self) -> &str {
         &self.name
@@ -27,8 +67,8 @@ impl<T> Keyed for Arc<NamedItem<T>> {
         self.name.as_str().into()
     }
 
-    fn sum(&self) -> usize {
-        1
+    fn sum(&self) -> ItemSum {
+        ItemSum { count: 1, footprint: self.footprint }
     }
 }
 
@@ -47,7 +87,11 @@ impl<T> Default for ByName<T> {
 
 impl<T> ByName<T> {
     pub(in crate::kv) fn len(&self) -> usize {
-        self.items.sum()
+        self.items.sum().count
+    }
+
+    pub(in crate::kv) fn footprint(&self) -> u64 {
+        self.items.sum().footprint
     }
 
     pub(in crate::kv) fn get(&self, name: &str) -> Option<&T> {
@@ -73,13 +117,14 @@ impl<T> ByName<T> {
     }
 }
 
-impl<T: Field + Clone + PartialEq> ByName<T> {
+impl<T: Named> ByName<T> {
     pub(in crate::kv) fn set(&mut self, name: &str, value: T) {
         if self.get(name) != Some(&value) {
             let (name, mut encoded) = (name.to_owned(), Vec::new());
             name.write(&mut encoded);
             value.write(&mut encoded);
-            self.items.insert(Arc::new(NamedItem { name, value, encoded }));
+            encoded.shrink_to_fit();
+            self.items.insert(Arc::new(NamedItem { name, footprint: value.footprint(), value, encoded }));
             self.map = Arc::default();
         }
     }
@@ -89,7 +134,7 @@ impl<T: Field + Clone + PartialEq> ByName<T> {
     }
 }
 
-impl<T: Field + Clone + PartialEq> FromIterator<(String, T)> for ByName<T> {
+impl<T: Named> FromIterator<(String, T)> for ByName<T> {
     fn from_iter<I: IntoIterator<Item = (String, T)>>(items: I) -> Self {
         let mut all = Self::default();
         items.into_iter().for_each(|(name, value)| all.set(&name, value));

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::{Access, AccessError, Logout, Permission, ROOT, Role, SignerKey, TenantQuota, User};
 use crate::kv::Keys;
+use crate::kv::codec::EncodedPermissions;
 use crate::kv::follow::FollowChange;
 use crate::kv::follow::abridged::AbridgedRevision;
 
@@ -151,7 +152,7 @@ impl Access {
             AccessChange::AddRole(name) if self.roles.get(name).is_some() => {
                 return Err(AccessError::RoleExists);
             }
-            AccessChange::AddRole(name) => self.set_role(name, Vec::new()),
+            AccessChange::AddRole(name) => self.set_role(name, EncodedPermissions::default()),
             AccessChange::DeleteRole(name) => {
                 self.protect_root(name == ROOT)?;
                 self.permissions_of(name)?;
@@ -257,13 +258,13 @@ impl Access {
     }
 
     /// The permissions of a role that the API may change.
-    fn permissions_of(&self, name: &str) -> Result<Vec<Permission>, AccessError> {
+    fn permissions_of(&self, name: &str) -> Result<&EncodedPermissions, AccessError> {
         let role = self.roles.get(name).ok_or(AccessError::RoleNotFound)?;
-        if role.is_declared() { Err(AccessError::Declared) } else { Ok(role.permissions().to_vec()) }
+        if role.is_declared() { Err(AccessError::Declared) } else { Ok(role.encoded()) }
     }
 
-    fn set_role(&mut self, name: &str, permissions: Vec<Permission>) {
-        self.roles.set(name, Role::new(permissions, false));
+    fn set_role(&mut self, name: &str, permissions: EncodedPermissions) {
+        self.roles.set(name, Role::of(permissions, false));
     }
 
     fn delete_role(&mut self, name: &str) {
@@ -281,24 +282,14 @@ impl Access {
         if !permission.is_valid() {
             return Err(AccessError::InvalidRange);
         }
-        let mut permissions = self.permissions_of(name)?;
-        let mut same = permissions.iter_mut().filter(|given| given.keys == permission.keys).peekable();
-        if same.peek().is_some() {
-            // An imported role can have several for one range.
-            same.for_each(|given| given.rights = permission.rights);
-        } else {
-            permissions.push(permission.clone());
-        }
+        let permissions = self.permissions_of(name)?.granting(permission);
         self.set_role(name, permissions);
         Ok(())
     }
 
     fn revoke(&mut self, name: &str, keys: &Keys) -> Result<(), AccessError> {
-        let mut permissions = self.permissions_of(name)?;
-        let revoked = permissions.extract_if(.., |given| given.keys == *keys).count();
-        if revoked == 0 {
-            return Err(AccessError::PermissionNotGranted);
-        }
+        let permissions =
+            self.permissions_of(name)?.revoking(keys).ok_or(AccessError::PermissionNotGranted)?;
         self.set_role(name, permissions);
         Ok(())
     }

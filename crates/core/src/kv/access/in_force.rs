@@ -93,10 +93,9 @@ impl AccessChange {
             | Self::SetQuota(..)
             | Self::DeleteQuota(_) => true,
             // It replaces one for the same range.
-            Self::GrantPermission(role, new) => before
-                .roles
-                .get(role)
-                .is_some_and(|role| role.permissions().iter().all(|old| old.keys != new.keys)),
+            Self::GrantPermission(role, new) => {
+                before.roles.get(role).is_some_and(|role| !role.encoded().has(&new.keys))
+            }
             _ => false,
         }
     }

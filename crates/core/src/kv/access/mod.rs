@@ -20,7 +20,7 @@ pub(super) mod tenants;
 #[cfg(test)]
 mod tests;
 
-pub(super) use by_name::ByName;
+pub(super) use by_name::{ByName, Named};
 pub use change::{AccessChange, Declaration, DeclaredUser};
 pub use check::{LoginStamp, Need, Principal, Requirement, requirements};
 pub use error::AccessError;

@@ -1,10 +1,12 @@
 //! Roles, and whether their permissions cover a range of keys.
 
 use std::fmt;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
 use crate::kv::Keys;
+use crate::kv::codec::EncodedPermissions;
 
 /// What a request does with keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,10 +38,16 @@ pub struct Permission {
 }
 
 /// A set of permissions that users can hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct Role {
-    permissions: Vec<Permission>,
+    encoded: EncodedPermissions,
     is_declared: bool,
+    /// Made when it is first needed, so that a series of grants does not pay for it each time.
+    index: Arc<OnceLock<RoleIndex>>,
+}
+
+struct RoleIndex {
+    permissions: Vec<Permission>,
     /// What the permissions cover, for each [`Right`]: sorted, and without overlap.
     covered: [Vec<(Bytes, CoverEnd)>; 2],
 }
@@ -85,10 +93,9 @@ impl Permission {
     }
 }
 
-impl Role {
-    /// Sorts the permissions by their first key.
-    pub(in crate::kv) fn new(mut permissions: Vec<Permission>, is_declared: bool) -> Self {
-        permissions.sort_by(|a, b| a.keys.first().cmp(b.keys.first()));
+impl RoleIndex {
+    /// `permissions` are sorted by their first key.
+    fn new(permissions: Vec<Permission>) -> Self {
         let covered = [Right::Read, Right::Write].map(|right| {
             let mut spans: Vec<(Bytes, CoverEnd)> = Vec::new();
             for Permission { keys, .. } in permissions.iter().filter(|given| given.rights.include(right)) {
@@ -99,15 +106,35 @@ impl Role {
                     _ => spans.push((keys.first().clone(), CoverEnd::of(keys))),
                 }
             }
+            spans.shrink_to_fit();
             spans
         });
-        Self { permissions, is_declared, covered }
+        Self { permissions, covered }
+    }
+}
+
+impl Role {
+    /// Sorts the permissions by their first key.
+    pub(in crate::kv) fn new(permissions: Vec<Permission>, is_declared: bool) -> Self {
+        Self::of(EncodedPermissions::new(permissions), is_declared)
+    }
+
+    pub(super) fn of(encoded: EncodedPermissions, is_declared: bool) -> Self {
+        Self { encoded, is_declared, index: Arc::default() }
+    }
+
+    pub(in crate::kv) fn encoded(&self) -> &EncodedPermissions {
+        &self.encoded
+    }
+
+    fn index(&self) -> &RoleIndex {
+        self.index.get_or_init(|| RoleIndex::new(self.encoded.decode()))
     }
 
     /// Its permissions, by their first key.
     #[must_use]
     pub fn permissions(&self) -> &[Permission] {
-        &self.permissions
+        &self.index().permissions
     }
 
     /// Whether it comes from a [`Declaration`](super::Declaration).
@@ -118,9 +145,25 @@ impl Role {
 
     /// Where the covered range ends that contains `key`; `None` if the key is not covered.
     pub(super) fn cover_of(&self, right: Right, key: &[u8]) -> Option<&CoverEnd> {
-        let spans = &self.covered[right as usize];
+        let spans = &self.index().covered[right as usize];
         let (_, end) = spans[..spans.partition_point(|(first, _)| first <= key)].last()?;
         end.is_after(key).then_some(end)
+    }
+}
+
+impl PartialEq for Role {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.encoded, self.is_declared) == (&other.encoded, other.is_declared)
+    }
+}
+
+impl Eq for Role {}
+
+impl fmt::Debug for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut role = f.debug_struct("Role");
+        role.field("permissions", &self.permissions()).field("is_declared", &self.is_declared);
+        role.finish_non_exhaustive()
     }
 }
 

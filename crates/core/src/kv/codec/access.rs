@@ -29,8 +29,8 @@ use super::{
     take_bytes, take_u32, take_u64,
 };
 use crate::kv::access::{
-    Access, AccessChange, AccessError, ByName, Declaration, DeclaredUser, LoginId, LoginStamp, Permission,
-    Principal, RaisedAlarms, Rights, Role, SignerKey, TenantQuota, User,
+    Access, AccessChange, AccessError, ByName, Declaration, DeclaredUser, LoginId, LoginStamp, Named,
+    Permission, Principal, RaisedAlarms, Rights, SignerKey, TenantQuota, User,
 };
 use crate::kv::digest::digest_outcome;
 use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
@@ -219,22 +219,12 @@ impl AccessRecord {
 }
 
 /// One change of access control, which a checkpoint stores in place of the whole state. Loading it makes the change again.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessDelta {
     /// The entry that made it.
     pub index: LogIndex,
     pub(crate) change: AccessChange,
-    /// What it led to, unless it was read from a disk. The released API knows only whole states.
-    pub(crate) result: Option<Access>,
 }
-
-impl PartialEq for AccessDelta {
-    fn eq(&self, other: &Self) -> bool {
-        (self.index, &self.change) == (other.index, &other.change)
-    }
-}
-
-impl Eq for AccessDelta {}
 
 impl Field for AccessDelta {
     fn write(&self, out: &mut Vec<u8>) {
@@ -244,7 +234,7 @@ impl Field for AccessDelta {
 
     fn read(rest: &mut Bytes) -> Decoded<Self> {
         let (index, change) = (LogIndex(take_u64(rest)?), AccessChange::read(rest)?);
-        if change.is_delta() { Ok(Self { index, change, result: None }) } else { Err(UnknownKind) }
+        if change.is_delta() { Ok(Self { index, change }) } else { Err(UnknownKind) }
     }
 }
 
@@ -443,21 +433,6 @@ impl Field for RaisedAlarms {
     }
 }
 
-impl Field for Role {
-    fn write(&self, out: &mut Vec<u8>) {
-        put_list(self.permissions().iter(), out);
-        self.is_declared().write(out);
-    }
-
-    fn read(rest: &mut Bytes) -> Decoded<Self> {
-        let permissions: Vec<Permission> = Field::read(rest)?;
-        if !permissions.is_sorted_by_key(|permission| permission.keys.first()) {
-            return Err(Malformed("permissions out of order"));
-        }
-        Ok(Self::new(permissions, Field::read(rest)?))
-    }
-}
-
 impl Field for bool {
     fn write(&self, out: &mut Vec<u8>) {
         out.put_u8((*self).into());
@@ -558,7 +533,7 @@ impl<T: Field> Field for Option<T> {
     }
 }
 
-fn put_count(count: usize, out: &mut Vec<u8>) {
+pub(super) fn put_count(count: usize, out: &mut Vec<u8>) {
     out.put_u32_le(u32::try_from(count).expect("a request is far below 4 GiB"));
 }
 
@@ -616,7 +591,7 @@ impl<T: Field> Field for Arc<T> {
     }
 }
 
-impl<T: Field + Clone + PartialEq> Field for ByName<T> {
+impl<T: Named> Field for ByName<T> {
     fn write(&self, out: &mut Vec<u8>) {
         put_count(self.len(), out);
         self.encoded().for_each(|item| out.extend_from_slice(item));

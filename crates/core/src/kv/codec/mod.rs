@@ -55,6 +55,7 @@ mod access;
 pub(super) mod compressed;
 mod follow;
 mod logouts;
+mod role;
 mod txn;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -67,6 +68,7 @@ pub use self::access::{AccessDelta, AccessRecord, check_decodable};
 pub use self::compressed::{
     EntryError, EntryFrames, command_bytes, compress_entry, decode_entry, decode_outline,
 };
+pub(super) use self::role::EncodedPermissions;
 use self::txn::{decode_txn, encode_txn};
 use super::access::ACCESS_LEVEL;
 use super::check::DEPTH_MAX;
@@ -347,6 +349,7 @@ impl StateRecord {
     pub fn size_bytes(&self) -> usize {
         match self {
             Self::Row(row) => row_bytes(row),
+            Self::Deletions(rows) => rows.iter().map(row_bytes).sum(),
             Self::Compaction(_) => COMPACTION_BYTES,
             Self::Quota(_) | Self::MemoryQuota(_) => QUOTA_BYTES,
             Self::Lease(_) => LEASE_BYTES,
@@ -373,6 +376,7 @@ impl StateRecord {
                 out.put_u8(ROW);
                 row.encode(out);
             }
+            Self::Deletions(_) => self.stored().for_each(|record| record.encode(out)),
             Self::Compaction(revision) => {
                 out.put_u8(COMPACTION);
                 out.put_u64_le(revision.0);

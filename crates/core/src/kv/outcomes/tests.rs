@@ -236,6 +236,7 @@ fn records_come_in_the_order_in_which_they_are_restored() {
         .map(|record| match record {
             StateRecord::Row(row) => format!("put {:?} at {}", row.shared_key(), row.revision()),
             StateRecord::Compaction(revision) => format!("compacted to {revision}"),
+            StateRecord::Deletions(rows) => format!("{rows:?}"),
             StateRecord::Time(mark) => format!("{mark:?}"),
             StateRecord::Quota(quota) | StateRecord::MemoryQuota(quota) => format!("{quota:?}"),
             StateRecord::Lease(lease) => format!("lease {}", lease.id),

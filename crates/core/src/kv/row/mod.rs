@@ -262,6 +262,11 @@ impl Row {
         LeaseId(self.number(LEASE))
     }
 
+    /// The bytes in front of its key. They follow from its numbers, so they are the same on every member.
+    pub(super) fn head_bytes(&self) -> usize {
+        self.key_at()
+    }
+
     fn key_at(&self) -> usize {
         (self.bytes()[KEY_AT] & !(IS_DELETION | IS_COMPRESSED)).into()
     }

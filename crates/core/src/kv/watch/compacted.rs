@@ -6,38 +6,65 @@
 use std::time::Duration;
 
 use super::WatchHub;
-use crate::kv::View;
+use crate::kv::{Row, RowChange, View};
 use crate::types::{Instant, Revision};
 
-/// A watcher that needs longer ends as compacted.
+/// A history that no watcher has read for so long is released, and those who need it end as compacted.
 const KEPT_FOR: Duration = Duration::from_secs(30);
-/// What may be kept in memory besides the largest compaction, which the memory quota bounds.
-const KEPT_BYTES_MAX: u64 = 32 << 20;
+/// What the queues may hold of revisions whose history is gone. That lets a few stalled watchers outlast a compaction.
+const STALE_QUEUES_BYTES_MAX: usize = 32 << 20;
 
 /// The history of a store as it was before a compaction.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct CompactedHistory {
     /// It has no keys.
     view: View,
     /// The revision of the compaction. Its changes stay in the store, but may lose their previous values.
     through: Revision,
+    /// The first revision of which the store has lost nothing.
+    end: Revision,
     bytes: u64,
+    can_be_kept: bool,
 }
 
 impl CompactedHistory {
     /// Takes it from a store that has just been compacted, and whose compact revision was `before`. Nothing may be swept yet.
     #[must_use]
     pub fn of(state: &View, before: Revision) -> Self {
-        let view = state.history_from(before);
-        let bytes = view.resident_history_bytes().saturating_sub(state.resident_history_bytes());
-        Self { view, through: state.compact_revision(), bytes }
+        let (view, through) = (state.history_from(before), state.compact_revision());
+        let end = if state.holds_previous() { through.next() } else { through };
+        let bytes = view.history_rows_before(end).footprint;
+        Self { view, through, end, bytes, can_be_kept: bytes <= state.all_states_bytes_max() }
+    }
+
+    /// The most that it keeps in memory beyond the store.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Whether it fits the memory even next to an empty store. Only a store above its quota has more history.
+    #[must_use]
+    pub fn can_be_kept(&self) -> bool {
+        self.can_be_kept
+    }
+
+    /// The earlier values of keys that the compaction has dropped.
+    pub fn dropped_rows(&self) -> impl Iterator<Item = &Row> {
+        let changes = self.view.changes_since(self.view.compact_revision());
+        let changes = changes.take_while(|change| change.row().mod_revision() < self.end);
+        changes.flat_map(|change: &RowChange| {
+            change.previous().into_iter().chain(Some(change.row()).filter(|row| row.is_deletion()))
+        })
     }
 }
 
 #[derive(Debug)]
 pub(super) struct KeptHistory {
     history: CompactedHistory,
+    /// When it was compacted, or last found to be in use.
     since: Instant,
+    was_read: bool,
 }
 
 impl KeptHistory {
@@ -46,27 +73,64 @@ impl KeptHistory {
         let CompactedHistory { view, through, .. } = &self.history;
         (view.compact_revision()..=*through).contains(&revision).then_some(view)
     }
+
+    /// As [`KeptHistory::from`], and counts it as in use.
+    pub(super) fn read_from(&mut self, revision: Revision) -> Option<&View> {
+        self.was_read |= self.from(revision).is_some();
+        self.from(revision)
+    }
 }
 
 /// Lets the watchers of `hub` read `history` until [`release_compacted`] returns it.
 pub fn keep_compacted(hub: &mut WatchHub, history: CompactedHistory, now: Instant) {
-    hub.compacted.push_back(KeptHistory { history, since: now });
+    hub.compacted.push_back(KeptHistory { history, since: now, was_read: false });
 }
 
-/// Returns the histories that no watcher needs, or that exceed the bounds, and whether any is left. It examines every watcher.
+/// Returns the oldest histories: at least `count_min`, and all that no watcher needs or reads. `compacted` is the store's compact
+/// revision. It examines every watcher.
 ///
 /// Freeing them takes time, so drop them where nobody waits.
-pub fn release_compacted(hub: &mut WatchHub, now: Instant) -> (Vec<CompactedHistory>, bool) {
-    let needed = hub.watchers.values().map(|watcher| watcher.needs(hub.revision.next())).min();
-    let mut released = Vec::new();
-    while let Some(oldest) = hub.compacted.front() {
-        let sizes = || hub.compacted.iter().map(|kept| kept.history.bytes);
-        let is_needed = needed.is_some_and(|needed| needed <= oldest.history.through);
-        let is_small = sizes().sum::<u64>() - sizes().max().unwrap_or(0) <= KEPT_BYTES_MAX;
-        if is_needed && is_small && now < oldest.since.after(KEPT_FOR) {
-            break;
+pub fn release_compacted(
+    hub: &mut WatchHub,
+    count_min: usize,
+    compacted: Revision,
+    now: Instant,
+) -> Vec<CompactedHistory> {
+    // A watcher that reads one will need all later ones, and the time that it waits for its turn must not count against it.
+    let mut is_in_use = false;
+    for kept in &mut hub.compacted {
+        is_in_use |= std::mem::take(&mut kept.was_read);
+        if is_in_use {
+            kept.since = now;
         }
-        released.extend(hub.compacted.pop_front().map(|kept| kept.history));
     }
-    (released, !hub.compacted.is_empty())
+    let needed = hub.watchers.values().map(|watcher| watcher.needs(hub.revision.next())).min();
+    let is_useless = |kept: &KeptHistory| {
+        needed.is_none_or(|needed| needed > kept.history.through) || now >= kept.since.after(KEPT_FOR)
+    };
+    let mut released = Vec::new();
+    while let Some(oldest) =
+        hub.compacted.pop_front_if(|oldest| released.len() < count_min || is_useless(oldest))
+    {
+        released.push(oldest.history);
+    }
+    let first_kept = hub.compacted.front().map_or(compacted, |kept| kept.history.view.compact_revision());
+    bound_stale_queues(hub, first_kept);
+    released
+}
+
+/// Takes the queues of the watchers that are furthest behind `first_kept`, which then end as compacted.
+fn bound_stale_queues(hub: &mut WatchHub, first_kept: Revision) {
+    let unqueued = hub.revision.next();
+    let is_stale =
+        |watcher: &&mut Box<super::Watcher>| watcher.queued_bytes > 0 && watcher.needs(unqueued) < first_kept;
+    let mut stale: Vec<_> = hub.watchers.values_mut().filter(is_stale).collect();
+    stale.sort_by_key(|watcher| std::cmp::Reverse(watcher.needs(unqueued)));
+    let mut bytes = 0;
+    for watcher in stale {
+        bytes += watcher.queued_bytes;
+        if bytes > STALE_QUEUES_BYTES_MAX {
+            hub.queued_bytes -= watcher.fall_behind(unqueued);
+        }
+    }
 }

@@ -8,6 +8,9 @@
 //! What a watcher receives is **ordered** by revision, **unique**, **reliable** (no change is skipped), **atomic** (all
 //! changes of a revision come together) and **resumable** from any revision that is not compacted. The last revision
 //! that a delivery covers is a **bookmark**: all matching changes up to it were delivered.
+//!
+//! One revision can delete a million keys, so a large one is taken in *parts*. Between two of them a watcher holds nothing but its
+//! position, however long its client takes. Whoever sends the parts keeps the revision together.
 
 pub(super) mod compacted;
 mod interest;
@@ -18,7 +21,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::access::{AccessError, Need, Principal};
 use super::{Keys, RevisionError, Row, RowChange, StoreRules, View};
-use crate::types::Revision;
+use crate::types::{Revision, RowRevision};
 use compacted::KeptHistory;
 use interest::Interest;
 
@@ -35,6 +38,10 @@ const CHANGE_BYTES_MIN: usize = QUEUE_BYTES_MAX / QUEUE_CHANGES_MAX;
 const QUEUE_PLACES_KEPT: usize = 4;
 /// Changes of the history that one delivery examines at most, so that others wait only briefly.
 const EXAMINED_MAX: usize = 4_096;
+/// A part of a revision ends when its changes keep this much in memory.
+const PART_BYTES: u64 = 512 << 10;
+/// More changes than this are published from a view of the history, which takes no memory for each.
+const COPIED_CHANGES_MAX: u64 = 1 << 16;
 
 /// Names a watcher of one [`WatchHub`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +67,10 @@ struct Watcher {
     keys: Keys,
     /// Everything before this revision was delivered.
     next: Revision,
+    /// How many changes of `next` were examined for earlier parts.
+    next_sub: u32,
+    /// Whether one of these parts had a change.
+    is_within_revision: bool,
     /// The matching changes from `next` up to the hub's revision. `None`: they have to be read from the history.
     queue: Option<VecDeque<RowChange>>,
     queued_bytes: usize,
@@ -68,12 +79,28 @@ struct Watcher {
 /// What a watcher receives at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delivery {
-    /// The changes by rising revision, those of a revision all together.
+    /// The changes by rising revision, those of a revision all together, unless this is a part.
     pub changes: Vec<RowChange>,
     /// With these, all matching changes up to this revision were delivered.
     pub through: Revision,
     /// More can be taken at once.
     pub more: bool,
+    /// It is a part of the revision after `through`, and not the last. The last one has no other revision, and may be empty.
+    pub is_partial: bool,
+}
+
+/// What a store has changed since the last [`WatchHub::publish`].
+pub struct Unpublished {
+    changes: NewChanges,
+    revision: Revision,
+}
+
+enum NewChanges {
+    Few(Vec<RowChange>),
+    /// A view that has only the history.
+    Many(Box<View>),
+    /// The history does not have them any more, because it was compacted or the state was replaced.
+    Gone,
 }
 
 impl WatchHub {
@@ -101,8 +128,14 @@ impl WatchHub {
         self.watchers.get(&id).map(|watcher| &watcher.keys)
     }
 
-    pub(super) fn is_behind(&self, id: WatcherId) -> bool {
-        self.watchers.get(&id).is_some_and(|watcher| watcher.queue.is_none())
+    /// Whether a watcher is at a revision that has thousands of changes. `now` is as for [`WatchHub::take`].
+    #[must_use]
+    pub fn is_at_large_revision(&self, id: WatcherId, now: &View) -> bool {
+        let is_behind = |watcher: &&Watcher| watcher.queue.is_none() && watcher.next <= self.revision;
+        let Some(watcher) = self.watchers.get(&id).map(Box::as_ref).filter(is_behind) else { return false };
+        let kept = self.compacted.iter().find_map(|kept| kept.from(watcher.next));
+        let after = |revision| kept.unwrap_or(now).history_counts(revision).0.changes;
+        after(Revision(watcher.next.0.saturating_sub(1))) - after(watcher.next) > EXAMINED_MAX as u64 / 2
     }
 
     /// Number of watchers.
@@ -125,7 +158,8 @@ impl WatchHub {
         self.next_id += 1;
         self.interest.add(id, &keys);
         let queue = (next > self.revision).then(VecDeque::new);
-        self.watchers.insert(id, Box::new(Watcher { keys, next, queue, queued_bytes: 0 }));
+        let watcher = Watcher { keys, next, next_sub: 0, is_within_revision: false, queue, queued_bytes: 0 };
+        self.watchers.insert(id, Box::new(watcher));
         id
     }
 
@@ -140,35 +174,51 @@ impl WatchHub {
     /// What is to be published of a store that is in this state now: its changes, if there is a watcher, and its revision.
     /// Does no more than share the rows, so that apply can wait for it.
     #[must_use]
-    pub fn unpublished(&self, state: &View) -> (Option<Vec<RowChange>>, Revision) {
+    pub fn unpublished(&self, state: &View) -> Unpublished {
+        let first = self.revision.next();
         let changes = if self.is_empty() {
-            Some(Vec::new())
+            NewChanges::Few(Vec::new())
+        } else if first < state.compact_revision() {
+            NewChanges::Gone
+        } else if state.history_counts(self.revision).0.changes > COPIED_CHANGES_MAX {
+            NewChanges::Many(Box::new(state.history_from(first)))
         } else {
-            state.changes(self.revision.next()).ok().map(|changes| changes.cloned().collect())
+            NewChanges::Few(state.changes_since(first).cloned().collect())
         };
-        (changes, state.revision())
+        Unpublished { changes, revision: state.revision() }
     }
 
-    /// Offers the changes behind the last offered revision, up to `revision`. `None`: the history does not have them any
-    /// more, since the state was replaced; then each watcher finds out for itself what it can still receive. `wake`
-    /// gets those who have something to take.
+    /// Offers the changes behind the last offered revision. If they are gone, each watcher finds out for itself what it can still
+    /// receive. `wake` gets those who have something to take.
     pub fn publish(
         &mut self,
-        changes: Option<&[RowChange]>,
-        revision: Revision,
+        Unpublished { changes, revision }: Unpublished,
         mut wake: impl FnMut(WatcherId),
     ) {
         debug_assert!(revision >= self.revision, "published {revision} after {}", self.revision);
         let first = std::mem::replace(&mut self.revision, revision).next();
-        let Some(changes) = changes else {
-            for (id, watcher) in &mut self.watchers {
-                self.queued_bytes -= watcher.fall_behind(first);
-                wake(*id);
+        match changes {
+            NewChanges::Few(changes) => {
+                self.offer(changes.iter(), changes.len() > QUEUE_CHANGES_MAX, &mut wake);
             }
-            return;
-        };
+            NewChanges::Many(history) => self.offer(history.changes_since(first), true, &mut wake),
+            NewChanges::Gone => {
+                for (id, watcher) in &mut self.watchers {
+                    self.queued_bytes -= watcher.fall_behind(first);
+                    wake(*id);
+                }
+            }
+        }
+    }
+
+    fn offer<'a>(
+        &mut self,
+        changes: impl Iterator<Item = &'a RowChange>,
+        is_large: bool,
+        wake: &mut impl FnMut(WatcherId),
+    ) {
         // A watcher without a queue needs only to be woken once. Taking it out of the index meanwhile pays off for many changes.
-        let (is_large, mut behind) = (changes.len() > QUEUE_CHANGES_MAX, Vec::new());
+        let mut behind = Vec::new();
         for change in changes {
             let (bytes, behind_before) = (queued_bytes(change), behind.len());
             for id in self.interest.of(change.row().key()) {
@@ -215,8 +265,8 @@ impl WatchHub {
         }
     }
 
-    /// What a watcher has to receive next: about `bytes_max` bytes of keys and values, at least one revision if there is
-    /// one. `now` is the state of the store: not an older one than that of the last [`WatchHub::publish`].
+    /// What a watcher has to receive next: about `bytes_max` bytes of keys and values, at least one revision or a part
+    /// of one. `now` is the state of the store: not an older one than that of the last [`WatchHub::publish`].
     ///
     /// # Errors
     /// The history from the watcher's revision on was compacted, or skipped by a restore. The watcher receives nothing more.
@@ -232,7 +282,7 @@ impl WatchHub {
             return Ok(Delivery { through: watcher.next.prev(), ..Delivery::default() });
         }
         let Some(queue) = &mut watcher.queue else {
-            let kept = self.compacted.iter().find_map(|kept| kept.from(watcher.next));
+            let kept = self.compacted.iter_mut().find_map(|kept| kept.read_from(watcher.next));
             return watcher.catch_up(rules, kept.unwrap_or(now), revision, bytes_max);
         };
         let mut changes = Vec::new();
@@ -255,7 +305,16 @@ impl WatchHub {
         self.queued_bytes -= released_bytes;
         let through = rules.bookmark(queue.front().map(|change| change.row().mod_revision()), revision);
         watcher.next = through.next();
-        Ok(Delivery { changes, through, more: through < revision })
+        Ok(Delivery { changes, through, more: through < revision, is_partial: false })
+    }
+
+    /// Has a watcher receive the changes from `first` on again, from the history. It is for a caller that cannot keep them yet.
+    /// `is_within_revision` if it has passed on earlier changes of that revision.
+    pub fn put_back(&mut self, id: WatcherId, first: RowRevision, is_within_revision: bool) {
+        let Some(watcher) = self.watchers.get_mut(&id) else { return };
+        self.queued_bytes -= watcher.fall_behind(first.main);
+        (watcher.next, watcher.next_sub) = (first.main, first.sub);
+        watcher.is_within_revision = is_within_revision;
     }
 }
 
@@ -297,23 +356,45 @@ impl Watcher {
         if now.first_available(self.next) > self.next {
             return Err(RevisionError::Compacted);
         }
+        let first = RowRevision { main: self.next, sub: std::mem::take(&mut self.next_sub) };
+        let is_continued = std::mem::take(&mut self.is_within_revision);
         let mut changes: Vec<RowChange> = Vec::new();
-        let (mut bytes, mut examined) = (0, 0);
-        let mut last = self.next.prev();
-        for change in now.changes(self.next)? {
+        let (mut bytes, mut examined, mut part) = (0, 0, RevisionPart::default());
+        let mut last = if is_continued { self.next } else { self.next.prev() };
+        for change in now.changes_from(first) {
             let at = change.row().mod_revision();
             if at > revision {
                 break;
             }
             // Only between revisions, as one is delivered in one piece.
-            if rules.may_part(last, at) && (bytes >= bytes_max || examined >= EXAMINED_MAX) {
+            if rules.may_part(last, at) && (is_continued || bytes >= bytes_max || examined >= EXAMINED_MAX) {
                 // A watcher that crosses the revisions which a restore skipped must not stop among them.
                 self.next = at.max(last.next());
-                return Ok(Delivery { changes, through: self.next.prev(), more: true });
+                return Ok(Delivery { changes, through: self.next.prev(), more: true, is_partial: false });
+            }
+            if at != last {
+                part = RevisionPart { earlier_changes: changes.len(), ..RevisionPart::default() };
+            } else if part.is_full() {
+                if at == first.main {
+                    self.next_sub = change.row().revision().sub;
+                    self.is_within_revision = is_continued || !changes.is_empty();
+                } else {
+                    // A part has no other revision, so this one begins the next delivery.
+                    changes.truncate(part.earlier_changes);
+                    self.next = at;
+                }
+                return Ok(Delivery {
+                    changes,
+                    through: at.prev(),
+                    more: true,
+                    is_partial: self.is_within_revision,
+                });
             }
             (last, examined) = (at, examined + 1);
+            part.examined += 1;
             if self.keys.contains(change.row().key()) {
                 bytes += change_bytes(change);
+                part.footprint += change.footprint();
                 changes.push(rules.event(change));
             }
         }
@@ -321,7 +402,22 @@ impl Watcher {
         let through = revision.min(now.revision());
         self.next = through.next();
         self.queue = (through == revision).then(VecDeque::new);
-        Ok(Delivery { changes, through, more: through < revision })
+        Ok(Delivery { changes, through, more: through < revision, is_partial: false })
+    }
+}
+
+/// What a delivery has of its last revision.
+#[derive(Default)]
+struct RevisionPart {
+    /// How many changes of the delivery are of earlier revisions.
+    earlier_changes: usize,
+    examined: usize,
+    footprint: u64,
+}
+
+impl RevisionPart {
+    fn is_full(&self) -> bool {
+        self.examined >= EXAMINED_MAX || self.footprint >= PART_BYTES
     }
 }
 

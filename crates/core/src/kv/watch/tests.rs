@@ -35,9 +35,8 @@ impl Watched {
 
     /// Returns who was woken.
     fn publish(&mut self) -> Vec<WatcherId> {
-        let (changes, revision) = self.hub.unpublished(&self.store);
         let mut woken = Vec::new();
-        self.hub.publish(changes.as_deref(), revision, |id| woken.push(id));
+        self.hub.publish(self.hub.unpublished(&self.store), |id| woken.push(id));
         woken.dedup();
         woken
     }
@@ -226,8 +225,8 @@ fn a_large_publication_visits_a_watcher_only_until_it_has_fallen_behind() {
     let mut watched = Watched::default();
     let id = watched.hub.watch(prefix("a"), None);
     (0..2 * QUEUE_CHANGES_MAX).for_each(|_| watched.put("a", 1));
-    let ((changes, revision), mut wakes) = (watched.hub.unpublished(&watched.store), 0);
-    watched.hub.publish(changes.as_deref(), revision, |_| wakes += 1);
+    let mut wakes = 0;
+    watched.hub.publish(watched.hub.unpublished(&watched.store), |_| wakes += 1);
     let received = [(); 2].map(|()| watched.take(id, usize::MAX).unwrap().changes.len());
     assert_eq!((wakes, received.iter().sum()), (1, 2 * QUEUE_CHANGES_MAX));
     watched.put("a", 1);
@@ -283,6 +282,10 @@ mod compacted {
             history
         }
 
+        fn release(&mut self, count_min: usize, now: Instant) -> usize {
+            release_compacted(&mut self.hub, count_min, self.store.compact_revision(), now).len()
+        }
+
         fn drain(&mut self, id: WatcherId) -> Result<usize, RevisionError> {
             let delivery = self.hub.take(id, &self.store, 1)?;
             Ok(delivery.changes.len() + if delivery.more { self.drain(id)? } else { 0 })
@@ -321,27 +324,105 @@ mod compacted {
                 keep_compacted(&mut watched.hub, history, Instant(0));
             }
             let now = Instant(0).after(Duration::from_secs(seconds));
-            release_compacted(&mut watched.hub, now);
+            watched.release(0, now);
             watched.publish();
             assert_eq!(watched.drain(id), expected);
-            assert!(!release_compacted(&mut watched.hub, now).1, "nobody needs it any more");
+            watched.release(0, now);
+            assert!(watched.hub.compacted.is_empty(), "nobody needs it any more");
         }
     }
 
     #[test]
-    fn a_watcher_that_does_not_read_keeps_a_bounded_history() {
-        let mut watched = Watched::default();
-        let id = watched.hub.watch(Keys::prefix(b""), None);
-        // Unlike a value, a key stays in memory.
-        let key = "k".repeat(1 << 20);
-        for _ in 0..40 {
-            watched.put(&key, 1);
+    fn a_history_stays_for_as_long_as_it_is_read_unless_its_memory_is_needed() {
+        for (count_min, expected) in [(0, Ok(KEYS)), (1, Err(RevisionError::Compacted))] {
+            let mut watched = Watched::default();
+            watched.fill();
+            let id = watched.hub.watch(Keys::prefix(b"a"), None);
+            watched.delete_all();
             let history = watched.compact();
             keep_compacted(&mut watched.hub, history, Instant(0));
             watched.publish();
+            let first_part = watched.take(id, 1).unwrap().changes.len();
+            assert_eq!(watched.release(count_min, Instant(0).after(Duration::from_hours(1))), count_min);
+            assert_eq!(watched.drain(id).map(|rest| first_part + rest), expected);
         }
-        assert!(!release_compacted(&mut watched.hub, Instant(0)).0.is_empty());
-        assert_eq!(watched.drain(id), Err(RevisionError::Compacted));
+    }
+
+    #[test]
+    fn a_history_counts_what_it_has_dropped_and_keeps_nothing_of_an_earlier_one() {
+        let mut watched = Watched::default();
+        watched.fill();
+        watched.delete_all();
+        let [large, small] = [(); 2].map(|()| {
+            watched.put("other", 1);
+            let before = watched.store.compact_revision();
+            watched.apply(Action::Compact(watched.store.revision()));
+            CompactedHistory::of(&watched.store, before)
+        });
+        assert_eq!(large.dropped_rows().count(), 2 * KEYS);
+        assert_eq!(large.size_bytes(), large.dropped_rows().map(Row::footprint).sum::<u64>());
+        assert_eq!(small.size_bytes(), 0);
+        keep_compacted(&mut watched.hub, small, Instant(0));
+        let kept = watched.hub.compacted[0].from(watched.store.revision()).unwrap();
+        assert!(watched.store.kept().1 > 2 * KEYS && kept.kept().1 < 64);
+    }
+
+    #[test]
+    fn stalled_queues_keep_a_bounded_amount_of_what_is_compacted() {
+        let mut watched = Watched::default();
+        let ids: Vec<_> = (0..40)
+            .map(|number| {
+                let key = format!("{number}/{}", "k".repeat((1 << 20) - 8));
+                let id = watched.hub.watch(Keys::One(key.clone().into()), None);
+                watched.put(&key, 1);
+                watched.publish();
+                id
+            })
+            .collect();
+        drop(watched.compact());
+        watched.publish();
+        watched.release(0, Instant(0));
+        let has_ended: Vec<_> = ids.into_iter().map(|id| watched.drain(id).is_err()).collect();
+        assert_eq!(has_ended, [[true; 8].as_slice(), &[false; 32]].concat(), "the oldest go first");
+    }
+
+    #[test]
+    fn a_large_revision_comes_in_parts_that_have_no_other_revision() {
+        let mut watched = Watched::default();
+        watched.fill();
+        let [all, one] = [Keys::prefix(b""), Keys::One("a0".into())]
+            .map(|keys| watched.hub.watch(keys, Some(watched.store.revision())));
+        let filled = watched.store.revision();
+        watched.delete_all();
+        watched.put("after", 1);
+        watched.publish();
+        let mut next = |id| {
+            let is_large = watched.hub.is_at_large_revision(id, &watched.store);
+            let Delivery { changes, through, is_partial, .. } = watched.take(id, usize::MAX).unwrap();
+            (is_large, changes.len(), through.0 - filled.0, is_partial)
+        };
+        assert_eq!(next(all), (false, 1, 0, false));
+        let (_, first_part, ..) = next(all);
+        assert_eq!(next(all), (true, KEYS - first_part, 1, false));
+        assert_eq!(next(all), (false, 1, 2, false));
+        assert_eq!(
+            [(); 3].map(|()| next(one)),
+            [(false, 0, 0, false), (true, 1, 0, true), (true, 0, 1, false)]
+        );
+    }
+
+    #[test]
+    fn changes_that_are_put_back_come_again() {
+        let mut watched = Watched::default();
+        watched.fill();
+        let id = watched.hub.watch(Keys::prefix(b"a"), None);
+        watched.delete_all();
+        watched.publish();
+        let part = watched.take(id, 1).unwrap();
+        watched.hub.put_back(id, part.changes[10].row().revision(), true);
+        assert_eq!(watched.take(id, 1).unwrap().changes[0], part.changes[10]);
+        watched.hub.put_back(id, part.changes[0].row().revision(), false);
+        assert_eq!(watched.drain(id), Ok(KEYS));
     }
 }
 

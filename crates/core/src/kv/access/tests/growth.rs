@@ -28,7 +28,7 @@ fn a_new_role_is_stored_by_itself_once_the_level_allows_it() {
 #[test]
 #[cfg_attr(clippy, expect(deprecated))]
 fn stored_changes_lead_to_the_state_and_the_released_records_of_the_level_before() {
-    use crate::kv::internal::{released_record, whole_access};
+    use crate::kv::internal::{released_changes, whole_access};
 
     let [whole, deltas] = [FeatureLevel(9), DELTA_LEVEL].map(|level| {
         let mut guarded = with_users(100, level);
@@ -56,9 +56,11 @@ fn stored_changes_lead_to_the_state_and_the_released_records_of_the_level_before
     assert_eq!((restarted.hash(), restarted.size_bytes()), (whole.store.hash(), whole.store.size_bytes()));
     assert!(restarted.state_records().eq(whole.store.state_records()));
     assert!(restarted.tenant_usage().eq(whole.store.tenant_usage()));
-    assert!(
-        deltas.written.into_iter().map(released_record).eq(whole.written.into_iter().map(released_record))
-    );
+    let mut from_released = Store::at(whole.store.revision());
+    for record in released_changes(&deltas.store, &deltas.written) {
+        from_released.restore(record);
+    }
+    assert_eq!(from_released.hash(), whole.store.hash());
 }
 
 #[test]
