@@ -1,7 +1,7 @@
 //! What apply and the checkpointer pass on.
 
 use super::{StateStore, internal, released};
-use crate::kv::internal::{StoredBytes, released_answer};
+use crate::kv::internal::{StoredBytes, released_answer, released_changes};
 use crate::kv::{self, Action, Record, View};
 use crate::raft::ApplyInput;
 use crate::replica::internal::{BatchApply, BatchChanges, BatchOutput, CheckpointWork};
@@ -86,7 +86,10 @@ impl Apply {
         };
         let result = self.apply_batch(inputs, &mut batch);
         out.answers.extend(batch.answers.into_iter().map(|(id, result)| (id, released_answer(result))));
-        out.changes = released(batch.changes);
+        out.changes = match self.shared_store().read() {
+            Some(store) => released_changes(&store, &batch.changes),
+            None => released(batch.changes),
+        };
         out.installed |= batch.installed;
         out.cuts.extend(batch.cuts);
         out.digest = batch.digest;

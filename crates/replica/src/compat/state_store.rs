@@ -134,6 +134,11 @@ impl<T: StateStore> CheckpointStore for T {
     }
 
     fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
+        // Leaving it out would lose a revocation at the next start.
+        if records.iter().any(|record| matches!(record, StateRecord::AccessDelta(_))) {
+            let what = "a change of access control, which only the built-in store can take".into();
+            return Err(StorageError::Disorder { path: "state".into(), what });
+        }
         StateStore::write(self, &released(records.iter().cloned()))
     }
 

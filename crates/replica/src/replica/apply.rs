@@ -28,12 +28,20 @@ use crate::types::{LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, 
 const MARK_MICROS: u64 = 1_000_000;
 /// How often an idle node frees memory under one lock: less than 200 µs of work.
 const SWEEPS: usize = 8;
-/// Each frees the memory of 32 changes. So twice as much is freed as a batch of any size takes.
-const CHANGES_PER_SWEEP: usize = 16;
+/// Each frees 32 changes, of at least 64 bytes each. So twice as much is freed as a batch of any size takes.
+const BYTES_PER_SWEEP: u64 = 1 << 10;
+/// A batch pauses once its changes hold this much. The size of its entries does not bound that: a few bytes can delete a million keys,
+/// or copy a large value.
+const PAUSE_BYTES: usize = 16 << 20;
 
 /// Frees memory of what was forgotten. False if there is no more to do.
 fn sweep(store: &mut kv::Store, times: usize) -> bool {
     (0..times).all(|_| store.sweep())
+}
+
+/// What changes keep in memory until a checkpoint has written them.
+fn held_bytes(changes: &[StateRecord]) -> usize {
+    size_of_val(changes) + changes.iter().map(StateRecord::size_bytes).sum::<usize>()
 }
 
 /// The state machine's part. Readers share the store; apply takes its lock once a batch.
@@ -125,6 +133,10 @@ pub struct BatchOutput {
     pub stopwatch: Option<fn() -> Duration>,
     /// What the costly ones among the answered entries took.
     pub costs: Vec<(ProposalId, Duration)>,
+    /// Whether the batch may stop early, so that the caller can pass its changes on before they take too much memory.
+    pub may_pause: bool,
+    /// What is left of a batch that has paused. It is to be applied next, with the same output.
+    pub rest: Vec<ApplyInput>,
 }
 
 impl BatchOutput {
@@ -146,7 +158,10 @@ impl Apply {
     /// `loads`.
     #[must_use]
     pub fn new(store: SharedStore, loads: PendingLoads, covered: &Checkpoint) -> Self {
-        store.change(|store| release_previous(store, covered.configuration.feature_level));
+        store.change(|store| {
+            store.set_level(covered.configuration.feature_level);
+            release_previous(store, covered.configuration.feature_level);
+        });
         Self {
             store,
             loads,
@@ -191,6 +206,10 @@ impl Apply {
 
     pub(super) fn memory_quota_bytes(&self) -> Option<u64> {
         self.retention.two_quotas.map(|quotas| quotas.memory_bytes)
+    }
+
+    pub(crate) fn shared_store(&self) -> &SharedStore {
+        &self.store
     }
 
     /// Last applied index.
@@ -254,14 +273,19 @@ impl Apply {
         mut inputs: impl Iterator<Item = ApplyInput>,
         out: &mut BatchOutput,
     ) -> Result<Option<(Snapshot, StagedId)>, ApplyError> {
-        let mut work = BriefWork::default();
-        while let Some(input) = inputs.next() {
+        let (mut work, mut changed_bytes) = (BriefWork::default(), 0);
+        'batch: while let Some(input) = inputs.next() {
             match input {
                 ApplyInput::Entries(_) if self.standing == ApplyStanding::Void => {}
                 ApplyInput::Entries(entries) => {
                     let mut entries = entries.into_iter();
                     while let Some(committed) = entries.next() {
-                        let before = (self.applied, self.time);
+                        if out.may_pause && changed_bytes >= PAUSE_BYTES {
+                            let rest = ApplyInput::Entries(once(committed).chain(entries).collect());
+                            out.rest = once(rest).chain(inputs).collect();
+                            break 'batch;
+                        }
+                        let (before, earlier_changes) = ((self.applied, self.time), out.changes.len());
                         if let Some(error) = self.apply(store, &mut work, &committed, out)? {
                             // The entry has changed nothing but a mark of the time, which it may set again.
                             (self.applied, self.time) = before;
@@ -275,6 +299,7 @@ impl Apply {
                             self.interrupted = Some((error.clone(), once(rest).chain(inputs).collect()));
                             return Err(StorageError::from(error).into());
                         }
+                        changed_bytes += held_bytes(&out.changes[earlier_changes..]);
                     }
                 }
                 // They are answered at the end of the batch.
@@ -292,8 +317,11 @@ impl Apply {
             ApplyStanding::Void => return Ok(None),
         }
         self.retention.set_level(self.configuration.1.feature_level);
-        out.upkeep = self.retention.due(self.applied.term, self.time, store).map(Box::new);
-        sweep(store, 1 + out.changes.len() / CHANGES_PER_SWEEP);
+        if out.rest.is_empty() {
+            out.upkeep = self.retention.due(self.applied.term, self.time, store).map(Box::new);
+        }
+        let sweeps = out.changes.iter().map(StateRecord::footprint).sum::<u64>() / BYTES_PER_SWEEP;
+        sweep(store, 1 + usize::try_from(sweeps).unwrap_or_default());
         Ok(None)
     }
 
@@ -316,6 +344,7 @@ impl Apply {
         }
         self.set_standing(ApplyStanding::Current, None);
         self.store.reload(|| self.loads.load(staged))?;
+        self.store.change(|store| store.set_level(configuration.feature_level));
         (self.applied, self.time) = (position, time);
         self.configuration = (configuration_index, configuration);
         self.retention.forget_marks();
@@ -425,6 +454,7 @@ impl Apply {
             }
             Payload::Configuration(configuration) => {
                 self.configuration = (entry.index, Arc::clone(configuration));
+                store.set_level(configuration.feature_level);
             }
         }
         if let Some((submission, frames)) = submission {

@@ -228,7 +228,7 @@ impl Checkpointer {
         let (at, is_idle) = (checkpoint.applied, self.records.is_empty());
         // An installed snapshot covers late changes. Apply has yet to load it, so nothing may be added to it.
         if at.index > state.checkpoint().applied.index {
-            state.write(&self.records)?;
+            write_changes(state, &self.records)?;
         }
         self.records.clear();
         self.lease_places.clear();
@@ -259,6 +259,18 @@ impl Checkpointer {
         self.is_rewriting = true;
         state.begin_reclaim(at, view)
     }
+}
+
+/// Writes what apply has reported. A large delete never has a record for each of its keys in memory.
+pub(super) fn write_changes(
+    state: &mut impl CheckpointStore,
+    changes: &[StateRecord],
+) -> Result<(), StorageError> {
+    let is_bulk = |record: &StateRecord| matches!(record, StateRecord::Deletions(_));
+    if !changes.iter().any(is_bulk) {
+        return state.write(changes);
+    }
+    changes.iter().flat_map(StateRecord::stored).try_for_each(|record| state.write(&[record]))
 }
 
 /// Runs a [`Checkpointer`].

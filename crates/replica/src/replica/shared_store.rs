@@ -9,10 +9,12 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::kv::internal::{CompactedHistory, StateMachine, evicts_few, keeps_history};
+use crate::kv::internal::{
+    CompactedHistory, StateMachine, StateRecord, evicts_few, holds_previous, keeps_history, release_previous,
+};
 use crate::kv::{QuotaRecord, Store, View};
 use crate::storage::{CheckpointStore, StorageError};
-use crate::types::{LogTime, Revision};
+use crate::types::{FeatureLevel, LogTime, Revision};
 
 /// Receives the state before a compaction, and the revision of that compaction.
 pub(super) type OnCompaction = Box<dyn Fn(View, Revision) + Send + Sync>;
@@ -247,8 +249,20 @@ pub(super) fn empty_store(state: &impl CheckpointStore) -> Store {
 /// Reads the newest checkpoint into memory.
 pub(super) fn read_store(state: &impl CheckpointStore) -> Result<Store, StorageError> {
     let mut store = empty_store(state);
-    state.restore(&mut |record| store.load(record))?;
+    let level = state.checkpoint().configuration.feature_level;
+    state.restore(&mut |record| load_record(&mut store, level, record))?;
     Ok(store)
+}
+
+/// Loads a record, and frees what apply had freed after it. Otherwise a start would hold both the values of a large delete and all
+/// that was written in their place.
+pub(super) fn load_record(store: &mut Store, level: FeatureLevel, record: StateRecord) {
+    let is_compaction = matches!(record, StateRecord::Compaction(_));
+    store.load(record);
+    // A snapshot has its compaction before all rows, and then there is nothing to release yet.
+    if is_compaction && holds_previous(store, level) {
+        release_previous(store, level);
+    }
 }
 
 #[cfg(test)]
@@ -256,7 +270,6 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::kv::internal::StateRecord;
     use crate::kv::{Command, Condition, IdempotencyKey, Txn};
     use crate::types::LogIndex;
 

@@ -95,6 +95,7 @@ pub fn verify(root: &Path) -> Result<DataDirReport, StorageError> {
         | StateRecord::Eviction(_)
         | StateRecord::AccessDelta(_)
         | StateRecord::MemoryQuota(_)
+        | StateRecord::Deletions(_)
         | StateRecord::Lease(_)
         | StateRecord::Access(_) => {}
         StateRecord::Outcome(_) => outcomes += 1,

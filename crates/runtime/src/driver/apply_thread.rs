@@ -2,6 +2,7 @@
 //!
 //! While it is idle, the core applies a [light](BatchApply::is_light) batch in its own turn, because that takes less time than waking the thread.
 
+use std::mem::take;
 use std::sync::mpsc::{Receiver, RecvError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -22,7 +23,7 @@ use super::{clock, unix_ms};
 use crate::kv::View;
 use crate::kv::internal::StateRecord;
 use crate::metrics::{IntGauge, Metrics, MutexMeter};
-use crate::raft::{ApplyInput, Refusal, RefusalReason};
+use crate::raft::{ApplyInput, Event, Refusal, RefusalReason};
 use crate::replica::archive::StateStamp;
 use crate::replica::internal::{BatchApply, BatchOutput, HistoryCut};
 use crate::replica::turn::ApplyJob;
@@ -87,10 +88,10 @@ fn show(state: &View, metrics: &Metrics, is_full: &mut [bool; 2]) {
     metrics.kv_history_bytes.set(gauge(state.history_bytes()));
     metrics.kv_compact_revision.set(gauge(state.compact_revision().0));
     metrics.kv_leases.set(gauge(state.lease_count()));
-    metrics.kv_memory_bytes.set(gauge(state.resident_bytes()));
+    metrics.kv_memory_bytes.set(gauge(state.memory_bytes()));
     let quotas = [
         ("quota", state.quota(), state.live_bytes(), &metrics.kv_quota_bytes),
-        ("memory quota", state.memory_quota(), state.resident_bytes(), &metrics.kv_memory_quota_bytes),
+        ("memory quota", state.memory_quota(), state.memory_bytes(), &metrics.kv_memory_quota_bytes),
     ];
     for ((name, quota, bytes, shown), is_full) in quotas.into_iter().zip(is_full) {
         let Some(quota) = quota else { continue };
@@ -114,13 +115,19 @@ fn count_batch(changes: &[StateRecord], took: Duration, metrics: &Metrics) {
     metrics.slow_apply_total.inc_by((took > SLOW_APPLY).into());
     let (mut puts, mut deletes, mut txns) = (0, 0, 0);
     for change in changes {
-        let StateRecord::Row(row) = change else { continue };
-        if row.is_deletion() {
-            deletes += 1;
-        } else {
-            puts += 1;
+        let rows = match change {
+            StateRecord::Row(row) => std::slice::from_ref(row),
+            StateRecord::Deletions(rows) => rows,
+            _ => continue,
+        };
+        for row in rows {
+            if row.is_deletion() {
+                deletes += 1;
+            } else {
+                puts += 1;
+            }
+            txns += u64::from(row.revision().sub == 1);
         }
-        txns += u64::from(row.revision().sub == 1);
     }
     metrics.mvcc_put_total.inc_by(puts);
     metrics.mvcc_delete_total.inc_by(deletes);
@@ -238,7 +245,7 @@ impl Applier {
         apply_all: impl FnOnce(&mut Apply, Vec<ApplyInput>, &mut BatchOutput) -> Result<bool, ApplyError>,
     ) -> Result<bool, ApplyError> {
         let Self { apply, outlets: ApplyOutlets { stamps, timer, core, .. }, metrics, history, .. } = self;
-        let (started, loads, inputs) = (Instant::now(), loads_snapshot(job), std::mem::take(&mut job.inputs));
+        let (started, loads, inputs) = (Instant::now(), loads_snapshot(job), take(&mut job.inputs));
         let has_entries = inputs.iter().any(|input| matches!(input, ApplyInput::Entries(_)));
         let is_tick = inputs.is_empty();
         history.before_batch(apply, has_entries, core);
@@ -281,6 +288,17 @@ impl Applier {
         self.apply.report_batch(out)
     }
 
+    /// Passes on the changes of a batch that has paused, and leaves its answers for the end. Returns false if the replica stops.
+    fn pass_on_so_far(&mut self, out: &mut BatchOutput, done: &CoreSender<Completion>) -> bool {
+        // The core must not hear of a checkpoint before it knows that its entries are applied.
+        let (index, marks) = (self.apply.applied(), take(&mut out.marks));
+        let applied = Completion::Event(Event::Applied { index, digest: Some(out.digest), marks });
+        let (changes, cuts, installed) =
+            (take(&mut out.changes), take(&mut out.cuts), take(&mut out.installed));
+        done.send(applied).is_ok()
+            && self.pass_on(BatchOutput { changes, installed, cuts, ..BatchOutput::default() })
+    }
+
     /// Tells the watchers and the checkpoint. Returns false once the checkpoint's thread has ended.
     fn pass_on(&mut self, out: BatchOutput) -> bool {
         let ApplyOutlets { changes, revision, timer, send_snapshot, .. } = &mut self.outlets;
@@ -311,13 +329,27 @@ pub(super) fn run(
             beat.works(Instant::now());
         }
         let mut applier = locked(applier);
-        let mut out = BatchOutput { stopwatch: Some(thread_time), ..BatchOutput::default() };
-        let outcome = applier.execute(&mut job, &mut out, |apply, inputs, out| {
-            apply_patiently(apply, inputs, out, (stop, beat))
-        });
-        if !outcome.map_err(ApplyError::into_cause::<ReplicaFailure>)?
-            || done.send(applier.respond(job, &mut out)).is_err()
-        {
+        let mut out = BatchOutput { stopwatch: Some(thread_time), may_pause: true, ..BatchOutput::default() };
+        loop {
+            let outcome = applier.execute(&mut job, &mut out, |apply, inputs, out| {
+                apply_patiently(apply, inputs, out, (stop, beat))
+            });
+            if !outcome.map_err(ApplyError::into_cause::<ReplicaFailure>)? {
+                return Ok(());
+            }
+            if out.rest.is_empty() {
+                break;
+            }
+            job.inputs = take(&mut out.rest);
+            beat.waits();
+            if !applier.pass_on_so_far(&mut out, done) {
+                return Ok(());
+            }
+            if !loads_snapshot(&job) {
+                beat.works(Instant::now());
+            }
+        }
+        if done.send(applier.respond(job, &mut out)).is_err() {
             break;
         }
         // The checkpoint may be waiting for the disk.

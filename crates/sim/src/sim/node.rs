@@ -284,9 +284,9 @@ impl Process {
 
     /// Offers new changes to the watchers. Returns those who have something to take.
     pub(super) fn publish(&mut self) -> Vec<WatcherId> {
-        let (changes, revision) = self.hub.unpublished(&self.store());
+        let unpublished = self.hub.unpublished(&self.store());
         let mut woken = Vec::new();
-        self.hub.publish(changes.as_deref(), revision, |id| woken.push(id));
+        self.hub.publish(unpublished, |id| woken.push(id));
         woken
     }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::snapshot::Shelf;
 use super::{Apply, ApplyError, BatchOutput, Core, ReplicaLog, SharedStore, Unappliable};
 
+use crate::kv::internal::StateRecord;
 use crate::kv::internal::stored_bytes;
-use crate::kv::internal::{StateMachine, StateRecord};
 use crate::plant::internal::StatePlant;
 use crate::plant::{Plant, Planted};
 use crate::raft::{
@@ -119,9 +119,10 @@ pub fn recover<F: Files, S: CheckpointStore>(
     let planted = Planted::from(settings.rules);
     let mut store = super::shared_store::empty_store(&state).with_rules(planted.into());
     let forgets = planted.is(Plant::ForgetOutcomes);
+    let level = state.checkpoint().configuration.feature_level;
     state.restore(&mut |record| {
         if !(forgets && matches!(record, StateRecord::Outcome(_))) {
-            store.load(record);
+            super::shared_store::load_record(&mut store, level, record);
         }
     })?;
     let store = SharedStore::new(store);
@@ -228,7 +229,8 @@ fn replay<F: Files, S: CheckpointStore>(
         }
         let entries = wal.read(apply.applied().next(), through, piece_bytes)?;
         let committed = entries.into_iter().map(|entry| Committed { entry, proposal: None });
-        let mut out = BatchOutput::default();
+        // If it pauses, the next round reads the rest again.
+        let mut out = BatchOutput { may_pause: true, ..BatchOutput::default() };
         let applied = apply.apply_batch(vec![ApplyInput::Entries(committed.collect())], &mut out);
         // The peers that have the value may be waiting for one of this member's, so only a running replica asks them.
         let repairs = state.value_cache().filter(|cache| cache.repairs.is_enabled());
@@ -240,7 +242,7 @@ fn replay<F: Files, S: CheckpointStore>(
             if repairs.is_some() && frees_log && !state.make_room(&out.changes)? {
                 apply.unwritten = Some(out.changes);
             } else {
-                state.write(&out.changes)?;
+                super::checkpointer::write_changes(state, &out.changes)?;
                 state.commit(apply.checkpoint())?;
             }
         }

@@ -73,6 +73,7 @@ fn go_on(mut store: Store, snapshot: &Snapshot) {
             | StateRecord::Eviction(_)
             | StateRecord::AccessDelta(_)
             | StateRecord::MemoryQuota(_)
+            | StateRecord::Deletions(_)
             | StateRecord::Lease(_)
             | StateRecord::Outcome(_)
             | StateRecord::Access(_) => None,

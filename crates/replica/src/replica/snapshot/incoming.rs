@@ -115,6 +115,7 @@ impl<G: StagingArea> IncomingSnapshot<G> {
             StateRecord::Owner(owner) if self.last_lease.take() == Some((owner.index, owner.id)) => Ok(()),
             StateRecord::Owner(_) => Err("an owner that does not follow its lease"),
             StateRecord::AccessDelta(_) => Err("a change of access control"),
+            StateRecord::Deletions(_) => Err("a list of deletions"),
             StateRecord::Eviction(_) => Err("an eviction of an outcome"),
             StateRecord::Outcome(outcome) => self.check_outcome(outcome),
             StateRecord::Access(access) => self.check_entry_order(access.index()),

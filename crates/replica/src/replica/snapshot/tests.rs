@@ -232,6 +232,7 @@ fn records_that_no_state_consists_of_are_refused_without_a_panic() {
             | StateRecord::Eviction(_)
             | StateRecord::AccessDelta(_)
             | StateRecord::MemoryQuota(_)
+            | StateRecord::Deletions(_)
             | StateRecord::Lease(_)
             | StateRecord::Access(_) => panic!("{record:?}"),
             StateRecord::Outcome(outcome) => outcomes.push(outcome.clone()),

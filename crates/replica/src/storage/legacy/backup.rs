@@ -54,6 +54,7 @@ fn state_digest(state: &View) -> u64 {
         | StateRecord::Eviction(_)
         | StateRecord::AccessDelta(_)
         | StateRecord::MemoryQuota(_)
+        | StateRecord::Deletions(_)
         | StateRecord::Lease(_)
         | StateRecord::Access(_) => 0,
     });

@@ -19,6 +19,7 @@ use super::values::{BlockItem, COMPRESSED_STUB, DIGEST_STUB, OFFSET_STUB, RowStu
 use crate::kv::internal::StateRecord;
 use crate::types::{LogIndex, Revision, RowRevision};
 
+const ONE_BY_ONE: &str = "deletions are stored one by one";
 /// A block is closed before it grows beyond this. With its headers, it fits the allocator's size class of 5 KiB.
 pub(super) const BLOCK_BYTES: usize = 5_000;
 /// It is also closed once its stubs stand for this much, because a rewrite copies whole blocks.
@@ -59,6 +60,7 @@ impl Last {
             StateRecord::Outcome(outcome) => self.outcome = outcome.index,
             StateRecord::Access(access) => self.outcome = access.index(),
             StateRecord::AccessDelta(delta) => self.outcome = delta.index,
+            StateRecord::Deletions(_) => unreachable!("{ONE_BY_ONE}"),
         }
         rises
     }
@@ -78,6 +80,7 @@ impl Last {
             StateRecord::Outcome(outcome) => outcome.index <= self.outcome,
             StateRecord::Access(access) => access.index() <= self.outcome,
             StateRecord::AccessDelta(delta) => delta.index <= self.outcome,
+            StateRecord::Deletions(_) => unreachable!("{ONE_BY_ONE}"),
         }
     }
 }
@@ -113,6 +116,7 @@ impl Block {
     pub(super) fn push(&mut self, record: &StateRecord) {
         match record {
             StateRecord::Row(_) => self.rows += 1,
+            StateRecord::Deletions(_) => unreachable!("{ONE_BY_ONE}"),
             StateRecord::Compaction(_)
             | StateRecord::Quota(_)
             | StateRecord::Time(_)
@@ -276,6 +280,7 @@ impl BlockReader {
             }
             match record {
                 StateRecord::Row(_) => self.contents.rows += 1,
+                StateRecord::Deletions(_) => unreachable!("{ONE_BY_ONE}"),
                 StateRecord::Compaction(_)
                 | StateRecord::Quota(_)
                 | StateRecord::Time(_)

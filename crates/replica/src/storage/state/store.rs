@@ -19,6 +19,7 @@ pub fn is_covered(record: &StateRecord, checkpoint: &Checkpoint) -> bool {
     let Checkpoint { revision, applied, .. } = *checkpoint;
     match record {
         StateRecord::Row(_) => Last::of_checkpoint(revision, applied.index).covers(record),
+        StateRecord::Deletions(rows) => rows.iter().all(|row| row.mod_revision() <= revision),
         // One that comes again does nothing.
         StateRecord::Compaction(_) | StateRecord::Eviction(_) => false,
         StateRecord::Time(mark) => mark.revision <= revision,

@@ -27,6 +27,7 @@ impl Invariants {
                 | StateRecord::Owner(_)
                 | StateRecord::Eviction(_)
                 | StateRecord::MemoryQuota(_)
+                | StateRecord::Deletions(_)
                 | StateRecord::Lease(_) => continue,
                 StateRecord::Outcome(outcome) => {
                     self.remembered(node, outcome.index, record)?;

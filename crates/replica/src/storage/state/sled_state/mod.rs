@@ -413,6 +413,7 @@ fn sled_bytes_max(record_bytes: u64) -> u64 {
 fn place(record: &StateRecord) -> String {
     match record {
         StateRecord::Row(row) => format!("row of revision {}", row.revision()),
+        StateRecord::Deletions(rows) => format!("{} deletions", rows.len()),
         StateRecord::Compaction(revision) => format!("compaction to {revision}"),
         StateRecord::Time(mark) => format!("time of revision {}", mark.revision),
         StateRecord::Quota(quota) | StateRecord::MemoryQuota(quota) => {
