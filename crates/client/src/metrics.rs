@@ -140,7 +140,7 @@ metrics! {
     kv_keys: IntGauge = "kuberaft_kv_keys", "Keys in the store";
     kv_bytes: IntGauge = "kuberaft_kv_bytes", "Bytes of keys, values and leases, as counted against the quota";
     kv_quota_bytes: IntGauge = "kuberaft_kv_quota_bytes", "Quota for keys and leases in bytes, once a leader has set it";
-    kv_memory_bytes: IntGauge = "kuberaft_kv_memory_bytes", "Bytes of keys, small values and leases, as counted against the memory quota";
+    kv_memory_bytes: IntGauge = "kuberaft_kv_memory_bytes", "Bytes of keys, small values, leases, users and roles, as counted against the memory quota";
     kv_memory_quota_bytes: IntGauge = "kuberaft_kv_memory_quota_bytes", "Memory quota in bytes, once a leader has set it";
     storage_value_cache_bytes: IntGauge = "kuberaft_storage_value_cache_bytes", "Memory of the cached large values";
     storage_value_cache_max_bytes: IntGauge = "kuberaft_storage_value_cache_max_bytes", "Limit of that memory: --value-memory";

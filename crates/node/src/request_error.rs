@@ -268,7 +268,7 @@ impl From<TxnError> for RequestError {
             TxnError::LeaseNotFound => ErrorCode::LeaseNotFound,
             TxnError::LeaseExists => ErrorCode::LeaseExists,
             TxnError::IdempotencyConflict => ErrorCode::IdempotencyConflict,
-            TxnError::TooManyChanges | TxnError::TooManyRows => ErrorCode::Invalid,
+            TxnError::TooManyChanges | TxnError::TooManyRows | TxnError::KeepsTooMuch => ErrorCode::Invalid,
             TxnError::QuotaExceeded => ErrorCode::NoSpace,
         };
         Self::new(code, error.to_string())

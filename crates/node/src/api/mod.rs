@@ -16,6 +16,8 @@ pub mod cluster {
     #[allow(deprecated)]
     pub use crate::compat::cluster::*;
 }
+#[cfg(test)]
+mod footprint_tests;
 mod grpc;
 pub mod http;
 mod request;

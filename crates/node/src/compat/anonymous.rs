@@ -131,7 +131,8 @@ impl Service {
     /// # Errors
     /// No leader has confirmed the read.
     pub async fn leases(&self, deadline: Instant) -> Result<Vec<Lease>, ServiceError> {
-        self.parts_now().leasing.list(&Permit::default(), deadline).await.map_err(released)
+        let leases = self.parts_now().leasing.list(&Permit::default(), deadline).await.map_err(released)?;
+        Ok(leases.iter().cloned().collect())
     }
 
     /// A stream without watchers yet.

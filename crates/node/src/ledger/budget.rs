@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::pools::{Amounts, Pool, Pools};
-use super::total::Total;
+use super::total::{Total, resident_bytes, resident_bytes_max};
 use super::{Holder, Resource};
 use crate::metrics::{Histogram, Metrics, MutexMeter};
 use crate::request_error::{ErrorCode, RequestError};
@@ -129,7 +129,7 @@ impl Budget {
         Self(Arc::clone(&self.0))
     }
 
-    pub(super) fn change_bound(&self, change: impl FnOnce(usize) -> usize) {
+    pub(crate) fn change_bound(&self, change: impl FnOnce(usize) -> usize) {
         let reserves = self.0.resource.row().reserves;
         self.update(|book| book.pools.resize(change(book.pools.sizes.of(Pool::Common)), reserves));
     }
@@ -262,6 +262,12 @@ impl Budget {
 
     pub(crate) fn count_refusal(&self) {
         self.0.refusals.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether the process has so much memory that clients get less.
+    pub(crate) fn is_resident_high(&self, least_bytes: usize) -> bool {
+        resident_bytes()
+            .is_some_and(|resident| resident > resident_bytes_max(self.0.total.limit()).max(least_bytes))
     }
 
     /// Whether at most a quarter is in use, and memory is not short. It takes no lock.

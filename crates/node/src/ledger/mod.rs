@@ -71,6 +71,12 @@ impl Ledger {
         &self.budgets[resource as usize]
     }
 
+    /// What all clients are charged for.
+    #[cfg(test)]
+    pub(crate) fn total_bytes(&self) -> usize {
+        self.total.used()
+    }
+
     fn next_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }

@@ -59,6 +59,8 @@ enum Bound {
     Cores,
     /// Each port adds its own limit.
     Descriptors,
+    /// It follows the state.
+    OldState,
     RequestMemory,
     AnswerMemory,
     StreamMemory,
@@ -125,7 +127,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "responses",
         noun: "the memory for responses",
-        counts: "Responses above 16 KiB, until the client has taken them",
+        counts: "Responses above 16 KiB, until the client has taken them. The ranges of a write count from before it is proposed.",
         bound: Bound::AnswerMemory,
         reserves: TRANSFERS,
         least: 1 << 10,
@@ -133,17 +135,17 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     },
     LimitRow {
         name: "compacted_rows",
-        noun: "the memory for slowly read responses",
-        counts: "Values that an unfinished gRPC response keeps after a compaction",
-        bound: Bound::AnswerMemory,
-        reserves: BRIEF,
+        noun: "the memory for old state",
+        counts: "[Old state](#old-state): compacted rows that watchers, backups and slow responses keep",
+        bound: Bound::OldState,
+        reserves: NONE,
         least: 1,
-        at_limit: "It waits, and then the stream is reset",
+        at_limit: "They end, the oldest first",
     },
     LimitRow {
         name: "translations",
         noun: "the memory for JSON responses",
-        counts: "Responses of etcd's JSON gateway above 16 KiB, at up to twice their size in gRPC. None counts for more than half of the limit.",
+        counts: "Responses of etcd's JSON gateway above 16 KiB, at up to twice their size in gRPC. None waits for more than half of the limit.",
         bound: Bound::AnswerMemory,
         reserves: BRIEF,
         least: 1,
@@ -161,7 +163,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "watchers",
         noun: "the memory for watchers",
-        counts: "512 bytes for each watcher, and twice its keys",
+        counts: "512 bytes for each watcher, and twice its keys. Twice the request of a call that waits for a lock, above 2 KiB. The candidates that an observer follows.",
         bound: Bound::Bytes(256 << 20),
         reserves: LASTING,
         least: 1,
@@ -179,7 +181,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "long_reads",
         noun: "long reads",
-        counts: "Threads for reads that scan many keys",
+        counts: "Threads for reads that scan many keys. One that needs much memory counts as several, so that all share `--answer-memory`.",
         bound: Bound::Cores,
         reserves: BRIEF,
         least: 1,
@@ -259,7 +261,8 @@ impl Resource {
     /// What one unit adds to the [total](super::total).
     pub(super) fn unit_bytes(self) -> usize {
         match self.row().bound {
-            Bound::Count(_) | Bound::Cores => 0,
+            // Old state shares its room with the stored data, and not with requests.
+            Bound::Count(_) | Bound::Cores | Bound::OldState => 0,
             Bound::Descriptors => CONNECTION_BYTES,
             Bound::Bytes(_)
             | Bound::RequestMemory
@@ -273,7 +276,7 @@ impl Resource {
         match self.row().bound {
             Bound::Bytes(fixed) | Bound::Count(fixed) => fixed,
             Bound::Cores => available_parallelism().map_or(1, NonZero::get).max(CORES_MIN),
-            Bound::Descriptors => 0,
+            Bound::Descriptors | Bound::OldState => 0,
             Bound::RequestMemory => settings.request_memory_bytes.max(self.row().least),
             Bound::AnswerMemory => settings.answer_memory_bytes.max(self.row().least),
             Bound::StreamMemory => stream_memory_bytes.saturating_add(STREAMS_BASE_BYTES),
@@ -288,7 +291,7 @@ impl Bound {
             Self::RequestMemory => Some("--request-memory"),
             Self::AnswerMemory => Some("--answer-memory"),
             Self::StreamMemory | Self::HalfStreamMemory => Some("--stream-memory"),
-            Self::Bytes(_) | Self::Count(_) | Self::Cores | Self::Descriptors => None,
+            Self::Bytes(_) | Self::Count(_) | Self::Cores | Self::Descriptors | Self::OldState => None,
         }
     }
 
@@ -300,6 +303,7 @@ impl Bound {
             Self::Count(count) => count.to_string(),
             Self::Cores => format!("One per core, at least {CORES_MIN}"),
             Self::Descriptors => "Follows the [file descriptors](troubleshooting.md#file-descriptors)".into(),
+            Self::OldState => "What the store leaves of 1.5 times the memory quota".into(),
             Self::RequestMemory | Self::AnswerMemory => format!("`{flag}`"),
             Self::StreamMemory => format!("`{flag}` and {} KiB", STREAMS_BASE_BYTES >> 10),
             Self::HalfStreamMemory => format!("Half of `{flag}`, at least {} MiB", MESSAGES_BYTES_MIN >> 20),

@@ -57,8 +57,9 @@ fn a_large_process_halves_the_total() {
 #[test]
 fn nobody_can_take_all_of_any_resource() {
     let ledger = ledger();
-    // Connections are closed and not refused.
-    for resource in Resource::ALL.into_iter().filter(|resource| *resource != Resource::Connections) {
+    // Connections are closed and not refused, and the holders of old state are ended.
+    let refuses = |resource: &Resource| ![Resource::Connections, Resource::CompactedRows].contains(resource);
+    for resource in Resource::ALL.into_iter().filter(refuses) {
         let budget = ledger.of(resource);
         let mut held = take_all(budget, &Holder::Strangers);
         held.extend(take_all(budget, &user("greedy")));

@@ -23,6 +23,11 @@ pub(super) struct Total {
     resident: Mutex<Option<(Instant, usize)>>,
 }
 
+/// The resident memory above which a member is short of it.
+pub(super) fn resident_bytes_max(limit: usize) -> usize {
+    limit / 4 * 9
+}
+
 /// Charges leave out the allocator's overhead, and the stored data takes memory too. So clients get only half of the limit
 /// once the process has 2.25 times as much, which by default is three quarters of its memory limit.
 pub(super) fn exceeds(used: usize, limit: usize, resident: impl FnOnce() -> usize) -> bool {

@@ -20,7 +20,7 @@ use super::renewals::batch_renewals;
 use super::{ErrorCode, Permit, RequestError};
 use crate::driver::internal::InternalHandle;
 use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
-use crate::kv::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Right};
+use crate::kv::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
 use crate::kv::{
     Action, Command, IdempotencyKey, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission,
     TxnResult, View, Work,
@@ -50,6 +50,39 @@ struct Renewal {
     leases: Vec<LeaseId>,
     share: Share,
     done: oneshot::Sender<Result<(), RequestError>>,
+}
+
+/// The leases that a client may see. It shares them with the state, so it costs nothing until it is read.
+pub(crate) struct LeaseList {
+    view: View,
+    /// What a secondary's source has listed.
+    of_source: Option<Vec<Lease>>,
+    /// Other users' leases without keys are left out for this one.
+    reader: Option<Principal>,
+    timer: Arc<Mutex<LeaseTimer>>,
+}
+
+impl LeaseList {
+    /// How many there are at most.
+    pub(crate) fn len_max(&self) -> usize {
+        self.of_source.as_ref().map_or(usize::try_from(self.view.lease_count()).unwrap_or_default(), Vec::len)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Lease> {
+        let is_shown = |lease: &&Lease| {
+            self.reader.as_ref().is_none_or(|reader| !self.view.is_foreign_lease(reader, lease))
+        };
+        let own = self.of_source.is_none().then(|| self.view.leases().filter(is_shown));
+        self.of_source.iter().flatten().chain(own.into_iter().flatten())
+    }
+
+    /// Returns how long a lease still lives, unless this is a secondary, which does not count down.
+    pub(crate) fn remaining_seconds(&self, lease: &Lease) -> Option<u64> {
+        // Locked for each lease, because a long list must not hold up the countdown.
+        let timer = self.timer.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = self.view.access().follow().following().is_none();
+        counts.then(|| timer.remaining(lease.record().id, &self.view).unwrap_or_default().as_secs())
+    }
 }
 
 /// Grants, renews and revokes leases.
@@ -216,21 +249,6 @@ impl LeaseOps {
         Ok(deleted_by(&result?))
     }
 
-    /// Returns how long each of the listed `leases` still lives, unless this is a secondary, which does not count down.
-    pub(crate) async fn remaining_seconds(
-        &self,
-        leases: &[Lease],
-        deadline: Instant,
-    ) -> Result<Vec<Option<u64>>, RequestError> {
-        let view = self.local.loaded_store(deadline).await?.view();
-        let counts = view.access().follow().following().is_none();
-        let timer = started(&self.state, &self.local.oversight)?.timer();
-        let left = |lease: &Lease| {
-            counts.then(|| timer.remaining(lease.record().id, &view).unwrap_or_default().as_secs())
-        };
-        Ok(leases.iter().map(left).collect())
-    }
-
     /// A lease, and how long it still lives; `None` if there is none with this id. The caller says whether it `shows_keys`.
     pub(crate) async fn get(
         &self,
@@ -263,7 +281,7 @@ impl LeaseOps {
     }
 
     /// All leases, by id, except those of other users that have no keys.
-    pub(crate) async fn list(&self, permit: &Permit, deadline: Instant) -> Result<Vec<Lease>, RequestError> {
+    pub(crate) async fn list(&self, permit: &Permit, deadline: Instant) -> Result<LeaseList, RequestError> {
         let view = self.following.current(deadline).await?.view();
         let checked = self.access.judge(&view, permit, Need::AllLeases);
         self.audit.note_read(permit, Subject::None, checked.as_ref().map(|()| view.revision()));
@@ -272,13 +290,18 @@ impl LeaseOps {
         if view.access().follow().fences.is_empty() {
             self.following.check_current(&view)?;
         }
-        if let Some(follower) = self.following.follower()
-            && let Some(found) = Box::pin(follower.leases(&view, None, deadline)).await?
-        {
-            return Ok(found);
-        }
-        let view = self.after_promotion(view, permit, Need::AllLeases, deadline).await?;
-        Ok(view.leases().filter(|lease| !self.is_foreign(&view, permit, lease)).cloned().collect())
+        let of_source = match self.following.follower() {
+            Some(follower) => Box::pin(follower.leases(&view, None, deadline)).await?,
+            None => None,
+        };
+        let view = match of_source {
+            Some(_) => view,
+            None => self.after_promotion(view, permit, Need::AllLeases, deadline).await?,
+        };
+        let reader =
+            (self.local.handle()?.feature_level() >= LEASE_OWNER_LEVEL).then(|| permit.principal.clone());
+        let timer = Arc::clone(&started(&self.state, &self.local.oversight)?.timer);
+        Ok(LeaseList { view, of_source, reader, timer })
     }
 
     /// A view from before the promotion may lack leases.

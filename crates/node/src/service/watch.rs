@@ -1,60 +1,57 @@
 //! Watching keys. The rules are in [`WatchHub`]; here are the tasks that wait for changes.
 
+mod compacted;
+mod turns;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
 
+use self::compacted::{Compactions, KeptHolds};
+use self::turns::{Turn, Turns};
 use super::access::AccessOps;
 use super::audit::{AuditLevel, AuditOps, Subject};
 use super::keys::history::compacted;
 use super::local::{LocalReplica, started};
 use super::meters::MeterOps;
+use super::old_state::OldState;
 use super::{Permit, RequestError};
 use crate::driver::Handle;
 use crate::driver::internal::InternalHandle;
 use crate::kv::access::{Need, Principal};
-use crate::kv::internal::{
-    CompactedHistory, is_watcher_behind, keep_compacted, lost_rights, release_compacted, watched_keys,
-};
+use crate::kv::internal::{lost_rights, watched_keys};
 use crate::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId};
-use crate::ledger::{Budget, Resource, Share};
+use crate::ledger::{Budget, Holder, Resource, Share};
 use crate::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use crate::traffic::{KeysName, RequestTrace, Traffic, TrafficTables};
-use crate::types::{self, Revision};
+use crate::types::{Revision, RowRevision};
 
 /// About as much is delivered at one time, in bytes of keys and values.
 const DELIVERY_BYTES: usize = 128 << 10;
 /// After this many looks into the history, a stream lets other tasks run.
 const LOOKS_MAX: usize = 64;
-/// A delivery of more changes than this has a very large revision, such as the deletion of a prefix.
-const LARGE_DELIVERY_CHANGES: usize = 8_192;
-/// After a large delivery, the watchers that are behind wait this long for each of its changes, which is enough to encode it.
-/// Otherwise all watchers of that revision would encode it at once, and every request would queue behind them.
-const PAUSE_PER_CHANGE: Duration = Duration::from_micros(1);
 /// What a watcher takes in addition to its keys, in the maps of the hub, of its stream and of its call.
 const WATCHER_BYTES: usize = 512;
 
 /// Between two checks whether a replica without watchers has stopped.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Between two checks whether compacted history is still needed.
-const RELEASE_INTERVAL: Duration = Duration::from_millis(250);
-
 /// The watchers of a running replica.
 pub(super) struct Watchers {
     state: Mutex<State>,
     meter: MutexMeter,
     count: IntGauge,
+    /// Whether the hub has any. Apply reads it, and must not wait for the lock.
+    has_any: AtomicBool,
     first_added: Notify,
     memory: Budget,
-    /// What apply has compacted, on its way to the hub. Apply must not wait for the hub's lock, whose holder may wait for apply.
-    compacted: Arc<Mutex<Vec<CompactedHistory>>>,
-    started: Instant,
+    compactions: Compactions,
+    turns: Turns,
 }
 
 struct State {
@@ -63,14 +60,13 @@ struct State {
     streams: BTreeMap<WatcherId, (Arc<ReadyWatchers>, usize)>,
     /// The users and roles against which all watchers were last checked, or woken to be.
     access: Arc<View>,
-    /// The end of the pause after the last large delivery.
-    paused_until: Option<Instant>,
+    kept: KeptHolds,
 }
 
 /// Why a watcher cannot take its next delivery yet.
 enum Wait {
     Snapshot,
-    Pause(Instant),
+    Turn,
 }
 
 /// The watchers of a stream that have something to take.
@@ -95,6 +91,12 @@ pub struct WatchStream {
     ready: Arc<ReadyWatchers>,
     /// The watcher that delivered last.
     last: Option<WatcherId>,
+    /// It has delivered a part of a revision, so no other watcher may come between.
+    is_within_revision: bool,
+    /// Its place in the queue for a part of a large revision. A wait that is dropped keeps it.
+    turn: Option<(WatcherId, Turn)>,
+    /// The last change that was counted as an event. It comes again if it is put back.
+    counted: Option<(WatcherId, RowRevision)>,
     /// Looks into the history since other tasks were last given a turn.
     looks: usize,
     /// The same by revision.
@@ -108,7 +110,9 @@ pub struct WatchStream {
 /// A stream with one watcher.
 pub struct Watch {
     stream: WatchStream,
+    id: WatcherId,
     through: Revision,
+    is_within_revision: bool,
     keys: Keys,
 }
 
@@ -144,12 +148,20 @@ impl WatchOps {
             is_auth_required: self.access.is_required(),
             ids: BTreeMap::new(),
             last: None,
+            is_within_revision: false,
+            turn: None,
+            counted: None,
             looks: 0,
             begins: BTreeSet::new(),
             draining: self.local.state.draining.subscribe(),
             memory: Share::default(),
             _turn: turn,
         })
+    }
+
+    /// Charges for what a call keeps while it waits, for however long. It must not hold memory that requests need.
+    pub(crate) fn charge_wait(&self, holder: &Holder, bytes: usize) -> Result<Share, RequestError> {
+        self.local.budget(Resource::Watchers).try_acquire(holder, bytes)
     }
 
     /// Checks that `permit` may watch `keys`, and that this node knows what "from now on" means, before a watcher is added.
@@ -195,29 +207,27 @@ impl WatchOps {
 
 impl Watchers {
     /// Follows a replica until it stops.
-    pub(super) fn follow(replica: &Handle, metrics: &Metrics, memory: Budget) -> Arc<Self> {
+    pub(super) fn follow(
+        replica: &Handle,
+        metrics: &Metrics,
+        memory: Budget,
+        old_state: &Arc<OldState>,
+    ) -> Arc<Self> {
         let (meter, count) = (MutexMeter::new(metrics, "watch_hub"), metrics.kv_watchers.clone());
         let hub = WatchHub::new(&Store::at(replica.summary().revision));
-        let state = State { hub, streams: BTreeMap::new(), access: replica.access(), paused_until: None };
+        let state =
+            State { hub, streams: BTreeMap::new(), access: replica.access(), kept: KeptHolds::default() };
         let watchers = Arc::new(Self {
             state: Mutex::new(state),
             meter,
             count,
+            has_any: AtomicBool::new(false),
             first_added: Notify::new(),
             memory,
-            compacted: Arc::default(),
-            started: Instant::now(),
+            compactions: Compactions::new(Arc::clone(old_state)),
+            turns: Turns::start(),
         });
-        let (announce, announced) = mpsc::channel(1);
-        let inbox = Arc::downgrade(&watchers.compacted);
-        replica.on_compacted_history(move |history| {
-            if let Some(inbox) = inbox.upgrade() {
-                inbox.lock().unwrap_or_else(PoisonError::into_inner).push(history);
-                // If it is full, the task wakes anyway.
-                let _ = announce.try_send(());
-            }
-        });
-        tokio::spawn(Self::release_history(Arc::downgrade(&watchers), announced));
+        compacted::follow(&watchers, replica);
         let (following, replica, mut revision) = (Arc::clone(&watchers), replica.clone(), replica.revision());
         tokio::spawn(async move {
             loop {
@@ -257,56 +267,24 @@ impl Watchers {
         }
     }
 
-    /// Frees compacted history as soon as the hub can do without it.
-    async fn release_history(watchers: Weak<Self>, mut announced: mpsc::Receiver<()>) {
-        let mut is_kept = false;
-        loop {
-            if is_kept {
-                tokio::time::sleep(RELEASE_INTERVAL).await;
-            } else if announced.recv().await.is_none() {
-                return;
-            }
-            let Some(watchers) = watchers.upgrade() else { return };
-            let mut state = watchers.state();
-            let now = watchers.collect_compacted(&mut state.hub);
-            let released;
-            (released, is_kept) = release_compacted(&mut state.hub, now);
-            drop(state);
-            if !released.is_empty() {
-                spawn_blocking(move || drop(released));
-            }
-        }
-    }
-
-    /// Gives the hub what apply has compacted so far, and returns the hub's time.
-    fn collect_compacted(&self, hub: &mut WatchHub) -> types::Instant {
-        let now = types::Instant(0).after(self.started.elapsed());
-        for history in self.compacted.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-            keep_compacted(hub, history, now);
-        }
-        now
-    }
-
     /// What a watcher of `stream` has to deliver next.
-    fn take(&self, id: WatcherId, stream: &WatchStream) -> Result<Result<Delivery, RequestError>, Wait> {
+    fn take(
+        &self,
+        id: WatcherId,
+        stream: &WatchStream,
+        has_turn: bool,
+    ) -> Result<Result<Delivery, RequestError>, Wait> {
         let mut state = self.state();
-        state.paused_until.take_if(|end| *end <= Instant::now());
-        if let Some(end) = state.paused_until.filter(|_| is_watcher_behind(&state.hub, id)) {
-            return Err(Wait::Pause(end));
-        }
         // The hub is locked already: nothing that this view lacks can be published to it.
         let view = stream.replica.store().ok_or(Wait::Snapshot)?.view();
         // After the view was taken, so that no compaction of it is missing.
-        self.collect_compacted(&mut state.hub);
+        self.compactions.hand_over(&mut state);
+        if !has_turn && state.hub.is_at_large_revision(id, &view) {
+            return Err(Wait::Turn);
+        }
         let checked =
             stream.permit.judge(&view, stream.is_auth_required, |who| state.hub.authorize(id, &view, who));
-        let delivery = checked.and_then(|()| Ok(state.hub.take(id, &view, DELIVERY_BYTES)?));
-        let changes = delivery.as_ref().map_or(0, |delivery| delivery.changes.len());
-        if changes > LARGE_DELIVERY_CHANGES {
-            let pause = PAUSE_PER_CHANGE * u32::try_from(changes).unwrap_or(u32::MAX);
-            state.paused_until = Some(Instant::now() + pause);
-        }
-        Ok(delivery)
+        Ok(checked.and_then(|()| Ok(state.hub.take(id, &view, DELIVERY_BYTES)?)))
     }
 
     fn state(&self) -> Metered<'_, MutexGuard<'_, State>> {
@@ -325,8 +303,8 @@ impl State {
             }
         }
         // The guard makes apply wait, and ends here. If a snapshot loads, apply announces the end of the load.
-        let Some((changes, revision)) = replica.store().map(|store| hub.unpublished(&store)) else { return };
-        hub.publish(changes.as_deref(), revision, |id| {
+        let Some(unpublished) = replica.store().map(|store| hub.unpublished(&store)) else { return };
+        hub.publish(unpublished, |id| {
             if let Some((ready, _)) = streams.get(&id) {
                 ready.add(id);
             }
@@ -375,6 +353,7 @@ impl WatchStream {
         let mut state = self.watchers.state();
         let is_first = state.hub.is_empty();
         if is_first {
+            self.watchers.has_any.store(true, Ordering::Release);
             state.publish(&self.replica);
             self.watchers.first_added.notify_one();
         }
@@ -395,10 +374,13 @@ impl WatchStream {
     pub fn cancel(&mut self, id: WatcherId) -> bool {
         let is_here = self.ids.remove(&id).is_some_and(|after| self.begins.remove(&(after, id)));
         if is_here {
+            self.turn.take_if(|(waiting, _)| *waiting == id);
+            self.is_within_revision &= self.last != Some(id);
             let mut state = self.watchers.state();
             // Only under this lock: until it is taken, a publication can make the watcher ready again.
             self.ready.ids().remove(&id);
             state.hub.cancel(id);
+            self.watchers.has_any.store(!state.hub.is_empty(), Ordering::Release);
             let bytes = state.streams.remove(&id).map_or(0, |(_, bytes)| bytes);
             drop(state);
             self.memory.shrink_to(self.memory.amount() - bytes);
@@ -409,7 +391,7 @@ impl WatchStream {
 
     /// Waits for the next delivery of any watcher. It may have no changes: [`WatchStream::progress`] may be known then. `None` when
     /// the server stops. A watcher ends with an error if its history was compacted before it was delivered, or if it may not read
-    /// its keys. Dropping the future loses nothing.
+    /// its keys. Dropping the future loses nothing. The parts of a revision follow each other.
     pub(crate) async fn next_or_why(&mut self) -> Option<(WatcherId, Result<Delivery, RequestError>)> {
         loop {
             if *self.draining.borrow() {
@@ -420,41 +402,67 @@ impl WatchStream {
                 self.looks = 0;
                 tokio::task::yield_now().await;
             }
-            if let Some(id) = self.ready.take(self.last) {
+            let has_turn = self.turn.is_some();
+            let chosen = match &mut self.turn {
+                Some((id, turn)) => tokio::select! {
+                    () = turn.granted() => Some(*id),
+                    _ = self.draining.wait_for(|draining| *draining) => return None,
+                },
+                None => self.last.filter(|_| self.is_within_revision),
+            };
+            self.turn = None;
+            if let Some(id) =
+                chosen.inspect(|id| _ = self.ready.ids().remove(id)).or_else(|| self.ready.take(self.last))
+            {
                 self.last = Some(id);
                 self.looks += 1;
-                let delivery = match self.watchers.take(id, self) {
-                    Ok(delivery) => delivery,
+                match self.watchers.take(id, self, has_turn) {
+                    Ok(delivery) => return Some((id, self.note_delivery(id, delivery))),
                     Err(wait) => {
                         self.ready.add(id);
-                        let waited = async {
-                            match wait {
-                                Wait::Snapshot => self.replica.loaded().await,
-                                // Boxed, so that an idle stream does not have the memory of a timer.
-                                Wait::Pause(end) => Box::pin(sleep_until(end)).await,
-                            }
-                        };
-                        tokio::select! {
-                            () = waited => continue,
-                            _ = self.draining.wait_for(|draining| *draining) => return None,
+                        match wait {
+                            Wait::Turn => self.turn = Some((id, self.watchers.turns.join())),
+                            Wait::Snapshot => tokio::select! {
+                                () = self.replica.loaded() => {}
+                                _ = self.draining.wait_for(|draining| *draining) => return None,
+                            },
                         }
+                        continue;
                     }
-                };
-                if let Ok(delivery) = &delivery {
-                    self.traffic.count_events(&self.permit.trace, &delivery.changes);
                 }
-                match &delivery {
-                    Ok(delivery) if delivery.more => self.ready.add(id),
-                    Ok(_) => {}
-                    Err(_) => _ = self.cancel(id),
-                }
-                return Some((id, delivery));
             }
             tokio::select! {
                 () = self.ready.added.notified() => {}
                 _ = self.draining.wait_for(|draining| *draining) => {}
             }
         }
+    }
+
+    fn note_delivery(
+        &mut self,
+        id: WatcherId,
+        delivery: Result<Delivery, RequestError>,
+    ) -> Result<Delivery, RequestError> {
+        let delivery = delivery.inspect_err(|_| _ = self.cancel(id))?;
+        self.is_within_revision = delivery.is_partial;
+        if delivery.more {
+            self.ready.add(id);
+        }
+        let counted = self.counted.filter(|(counted, _)| *counted == id).map(|(_, through)| through);
+        let new = &delivery.changes
+            [delivery.changes.partition_point(|change| Some(change.row().revision()) <= counted)..];
+        self.traffic.count_events(&self.permit.trace, new);
+        self.counted = new.last().map(|last| (id, last.row().revision())).or(self.counted);
+        Ok(delivery)
+    }
+
+    /// Has a watcher deliver the changes from `first` on again, as the next thing that the stream does if it `is_within_revision`.
+    pub(crate) fn put_back(&mut self, id: WatcherId, first: RowRevision, is_within_revision: bool) {
+        let mut state = self.watchers.state();
+        state.hub.put_back(id, first, is_within_revision);
+        // Under the lock, so that nobody takes the watcher for one that has received everything.
+        self.ready.add(id);
+        self.is_within_revision = is_within_revision;
     }
 
     /// All changes up to this revision were delivered to all watchers of the stream. `None` if some are yet to come, or a
@@ -531,8 +539,8 @@ impl Watch {
     ) -> Result<Self, RequestError> {
         // The last revision of all has none behind it.
         let through = after.unwrap_or_else(|| stream.revision()).min(Revision(u64::MAX - 1));
-        stream.add_watcher(keys.clone(), Some(through.next()))?;
-        Ok(Self { stream, through, keys })
+        let id = stream.add_watcher(keys.clone(), Some(through.next()))?;
+        Ok(Self { stream, id, through, is_within_revision: false, keys })
     }
 
     pub(crate) fn permit(&self) -> &Permit {
@@ -546,14 +554,23 @@ impl Watch {
             .inspect_err(|error| audit.note_cancelled(self.permit(), Some(&self.keys), error))
     }
 
-    /// Waits for the next changes. `None` when the server stops. Dropping the future loses nothing.
+    /// As [`WatchStream::put_back`].
+    pub(crate) fn put_back(&mut self, first: RowRevision, is_within_revision: bool) {
+        self.through = first.main.prev();
+        self.is_within_revision = is_within_revision;
+        self.stream.put_back(self.id, first, is_within_revision);
+    }
+
+    /// Waits for the next changes, or the end of a revision that has come in parts. `None` when the server stops. Dropping the future
+    /// loses nothing.
     ///
     /// # Errors
     /// The history that this watch had yet to receive was compacted, or it may not read its keys any more.
     pub(crate) async fn next_changes(&mut self) -> Result<Option<Delivery>, RequestError> {
         while let Some((_, delivery)) = self.stream.next_or_why().await {
             let delivery = delivery?;
-            if !delivery.changes.is_empty() {
+            let was_within = std::mem::replace(&mut self.is_within_revision, delivery.is_partial);
+            if !delivery.changes.is_empty() || (was_within && !delivery.is_partial) {
                 self.through = delivery.through;
                 return Ok(Some(delivery));
             }

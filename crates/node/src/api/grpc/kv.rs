@@ -7,10 +7,12 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::late::LateMessage;
+use super::status::after_write;
 use super::{Call, keys};
 use crate::driver::{Refusal, RefusalReason};
 use crate::etcd::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader,
+    TxnRequest,
 };
 use crate::kv::{Action, Filter, Keys, Op, OpResult, RangeResult, Txn, TxnResult};
 use crate::service::RequestError;
@@ -25,6 +27,29 @@ const RANGE_RESPONSE: u32 = 1;
 
 fn consistency(serializable: bool) -> Consistency {
     if serializable { Consistency::Stale } else { Consistency::Linearizable }
+}
+
+fn range_stream_responses(
+    request: &RangeRequest,
+    found: RangeResult,
+    header: Option<ResponseHeader>,
+) -> Result<LateMessage, Status> {
+    let response = |found, header| {
+        LateMessage::default().with_message(RANGE_RESPONSE, keys::range_response(request, found, header))
+    };
+    let (mut responses, mut rows, mut bytes) = (LateMessage::default(), Vec::new(), 0);
+    for row in found.rows {
+        if bytes >= RESPONSE_BYTES {
+            rows.shrink_to_fit();
+            responses =
+                responses.with_frame(response(RangeResult { rows, ..RangeResult::default() }, None))?;
+            (rows, bytes) = (Vec::new(), 0);
+        }
+        bytes += row.key().len() + row.value_len();
+        rows.push(row);
+    }
+    // Only the last response has more than keys.
+    responses.with_frame(response(RangeResult { rows, ..found }, header))
 }
 
 impl Call {
@@ -55,7 +80,11 @@ impl Call {
             .keys()
             .range(&self.permit, &wanted, consistency(request.serializable), deadline)
             .await?;
-        keys::range_response(&request, found, self.header(revision)?).framed()
+        let header = self.header(revision)?;
+        self.assemble(found.rows.len(), deadline, move || {
+            keys::range_response(&request, found, header).framed()
+        })
+        .await
     }
 
     pub(super) async fn range_stream(
@@ -76,21 +105,9 @@ impl Call {
             .keys()
             .range(&self.permit, &wanted, consistency(request.serializable), deadline)
             .await?;
-        let response = |found, header| {
-            LateMessage::default().with_message(RANGE_RESPONSE, keys::range_response(&request, found, header))
-        };
-        let (mut responses, mut rows, mut bytes) = (LateMessage::default(), Vec::new(), 0);
-        for row in found.rows {
-            if bytes >= RESPONSE_BYTES {
-                responses =
-                    responses.with_frame(response(RangeResult { rows, ..RangeResult::default() }, None))?;
-                (rows, bytes) = (Vec::new(), 0);
-            }
-            bytes += row.key().len() + row.value_len();
-            rows.push(row);
-        }
-        // Only the last response has more than keys.
-        responses.with_frame(response(RangeResult { rows, ..found }, self.header(revision)?))
+        let header = self.header(revision)?;
+        self.assemble(found.rows.len(), deadline, move || range_stream_responses(&request, found, header))
+            .await
     }
 
     pub(super) async fn put(
@@ -116,12 +133,15 @@ impl Call {
         let Some(OpResult::Delete { deleted, previous }) = result else {
             unreachable!("a deletion has this result")
         };
-        keys::delete_response(&request, (deleted, previous), self.header(revision)?).framed()
+        let (header, rows) = (self.header(revision)?, if request.prev_kv { previous.len() } else { 0 });
+        let response = move || keys::delete_response(&request, (deleted, previous), header).framed();
+        self.assemble(rows, deadline, response).await.map_err(after_write)
     }
 
     pub(super) async fn txn(&self, request: TxnRequest, deadline: Instant) -> Result<LateMessage, Status> {
         let txn = keys::txn(&request)?;
-        let result = if txn.is_read_only() && keys::is_serializable(&request) {
+        let is_read_only = txn.is_read_only();
+        let result = if is_read_only && keys::is_serializable(&request) {
             self.service.keys().read_txn(&self.permit, &txn, Consistency::Stale, deadline).await?
         } else {
             self.service
@@ -130,7 +150,11 @@ impl Call {
                 .await?
         };
         let header = self.header(result.revision)?;
-        keys::txn_response(&request, result, header).framed()
+        let rows = result.row_count();
+        let response = self
+            .assemble(rows, deadline, move || keys::txn_response(&request, result, header).framed())
+            .await;
+        if is_read_only { response } else { response.map_err(after_write) }
     }
 
     pub(super) async fn compact(

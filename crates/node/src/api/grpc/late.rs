@@ -15,6 +15,7 @@ use tonic::Status;
 use crate::etcd::mvccpb::event::EventType;
 use crate::kv::Row;
 use crate::service::take_cached;
+use crate::types::Revision;
 
 /// A piece ends with the row that makes it this long.
 pub(super) const PIECE_BYTES: usize = 64 << 10;
@@ -47,10 +48,37 @@ pub(super) struct LateMessage {
     references: usize,
     /// The largest value that was a stub when it was added.
     stub_bytes_max: usize,
+    kept: KeptRows,
+}
+
+/// The rows that a message keeps in memory if the store drops them.
+#[derive(Clone, Copy, Default)]
+pub(super) struct KeptRows {
+    pub(super) bytes: u64,
+    pub(super) newest: Revision,
+}
+
+impl KeptRows {
+    fn and(self, other: Self) -> Self {
+        Self { bytes: self.bytes + other.bytes, newest: self.newest.max(other.newest) }
+    }
+
+    fn of(row: &Row) -> Self {
+        Self { bytes: row.footprint(), newest: row.mod_revision() }
+    }
 }
 
 enum RowList {
-    Keys { field: u32, rows: IntoIter<Row>, keys_only: bool },
+    /// Only their keys, as bytes.
+    Names {
+        field: u32,
+        rows: IntoIter<Row>,
+    },
+    Keys {
+        field: u32,
+        rows: IntoIter<Row>,
+        keys_only: bool,
+    },
     Events(IntoIter<LateEvent>),
 }
 
@@ -58,7 +86,7 @@ impl RowList {
     /// The rows whose values are shown, of the first `count` items.
     fn shown(&mut self, count: usize) -> impl Iterator<Item = &mut Row> {
         let (rows, events): (&mut [Row], &mut [LateEvent]) = match self {
-            Self::Keys { keys_only: true, .. } => (&mut [], &mut []),
+            Self::Names { .. } | Self::Keys { keys_only: true, .. } => (&mut [], &mut []),
             Self::Keys { rows, .. } => (rows.as_mut_slice(), &mut []),
             Self::Events(events) => (&mut [], events.as_mut_slice()),
         };
@@ -99,17 +127,34 @@ impl LateMessage {
     /// Adds a `KeyValue` for each row.
     pub(super) fn with_rows(mut self, field: u32, rows: Vec<Row>, keys_only: bool) -> Self {
         if !rows.is_empty() {
-            self.bytes +=
-                rows.iter().map(|row| KeyFields::of(row, keys_only).field_bytes(field)).sum::<usize>();
+            for row in &rows {
+                self.bytes += KeyFields::of(row, keys_only).field_bytes(field);
+                self.kept = self.kept.and(KeptRows::of(row));
+            }
             self.references += rows.capacity();
             self.add_list(RowList::Keys { field, rows: rows.into_iter(), keys_only });
         }
         self
     }
 
+    /// Adds the key of each row.
+    pub(super) fn with_names(mut self, field: u32, rows: Vec<Row>) -> Self {
+        if !rows.is_empty() {
+            for row in &rows {
+                self.bytes += field_bytes(field, row.key().len());
+                self.kept = self.kept.and(KeptRows::of(row));
+            }
+            self.references += rows.capacity();
+            self.push_list(RowList::Names { field, rows: rows.into_iter() });
+        }
+        self
+    }
+
     /// Adds events to a `WatchResponse`.
     pub(super) fn with_events(mut self, events: Vec<LateEvent>) -> Self {
-        self.bytes += events.iter().map(|event| field_bytes(EVENTS, event.size_bytes())).sum::<usize>();
+        self.bytes += events.iter().map(LateEvent::field_bytes).sum::<usize>();
+        let rows = events.iter().flat_map(|event| std::iter::once(&event.row).chain(&event.previous));
+        self.kept = rows.map(KeptRows::of).fold(self.kept, KeptRows::and);
         self.references += 2 * events.capacity();
         self.add_list(RowList::Events(events.into_iter()));
         self
@@ -122,13 +167,18 @@ impl LateMessage {
         self.append(inner)
     }
 
-    /// Adds a message behind gRPC's prefix, which has 32 bits for its length.
-    pub(super) fn with_frame(mut self, message: Self) -> Result<Self, Status> {
+    /// Adds a message behind gRPC's prefix.
+    pub(super) fn with_frame(self, message: Self) -> Result<Self, Status> {
+        self.with_open_frame(message, 0)
+    }
+
+    /// As [`LateMessage::with_frame`], for a message of which `later_bytes` are yet to follow. The prefix has 32 bits for the length.
+    pub(super) fn with_open_frame(mut self, message: Self, later_bytes: usize) -> Result<Self, Status> {
         let too_large =
             |_| Status::resource_exhausted("the response is too large: request fewer keys at a time");
         self.encoded.reserve(super::PREFIX_BYTES + message.encoded.len());
         self.encoded.put_u8(0);
-        self.encoded.put_u32(u32::try_from(message.bytes).map_err(too_large)?);
+        self.encoded.put_u32(u32::try_from(message.bytes + later_bytes).map_err(too_large)?);
         self.bytes += super::PREFIX_BYTES + message.bytes;
         Ok(self.append(message))
     }
@@ -145,8 +195,13 @@ impl LateMessage {
         }
         self.encoded.extend_from_slice(&other.encoded);
         self.references += other.references;
+        self.kept = self.kept.and(other.kept);
         self.stub_bytes_max = self.stub_bytes_max.max(other.stub_bytes_max);
         self
+    }
+
+    pub(super) fn kept_rows(&self) -> KeptRows {
+        self.kept
     }
 
     /// What a window takes at most once it is loaded.
@@ -206,6 +261,10 @@ impl LateMessage {
                 RowList::Keys { field, rows, keys_only } => {
                     rows.next().map(|row| out.row(*field, &row, *keys_only))
                 }
+                RowList::Names { field, rows } => rows.next().map(|row| {
+                    put_field_head(*field, row.key().len(), &mut out.piece);
+                    out.piece.put_slice(row.key());
+                }),
                 RowList::Events(events) => events.next().map(|event| out.event(&event)),
             };
             if written.is_none() {
@@ -281,6 +340,11 @@ impl PieceWriter<'_> {
 }
 
 impl LateEvent {
+    /// Encoded as a field of a `WatchResponse`.
+    pub(super) fn field_bytes(&self) -> usize {
+        field_bytes(EVENTS, self.size_bytes())
+    }
+
     /// Encoded.
     pub(super) fn size_bytes(&self) -> usize {
         let kind = if self.row.is_deletion() { key_len(EVENT_TYPE) + 1 } else { 0 };
@@ -345,7 +409,7 @@ mod tests {
     use crate::etcd::etcdserverpb::response_op::Response::ResponseRange;
     use crate::etcd::etcdserverpb::{RangeResponse, ResponseOp, TxnResponse, WatchResponse};
     use crate::etcd::mvccpb::{Event, KeyValue};
-    use crate::types::{LeaseId, Revision, RowRevision};
+    use crate::types::{LeaseId, RowRevision};
 
     fn rows() -> Vec<Row> {
         let row = |main, key: &str, bytes, lease| {

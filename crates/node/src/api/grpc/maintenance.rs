@@ -23,6 +23,7 @@ use crate::etcd::etcdserverpb::{
 };
 use crate::kv::access::AccessChange;
 use crate::kv::follow::FollowChange;
+use crate::kv::internal::row_estimate;
 use crate::kv::{Keys, RevisionError};
 use crate::membership::AdminRequest;
 use crate::service::{RequestError, RequestFailure};
@@ -33,6 +34,8 @@ use crate::types::{Consistency, NodeId, Revision};
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Hashing gigabytes takes longer than a request may.
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
+/// What sorting the rows by revision takes for each.
+const HASHED_ROW_BYTES: usize = 40;
 
 /// The code is not `Unavailable`, after which etcdctl would try this member again without end.
 fn refuse_stale_backup(why: &str) -> Status {
@@ -172,9 +175,13 @@ impl Call {
                 self.permit
                     .trace
                     .note(|notes| notes.read(&Keys::prefix(b""), view.count(&Keys::prefix(b""))));
+                let bytes = usize::try_from(row_estimate(&view)).unwrap_or_default() * HASHED_ROW_BYTES;
                 let hashing = move |_: &dyn Fn() -> bool| Some(etcd_hash(&view, at));
-                let hash =
-                    self.service.keys().scan(&self.permit, Instant::now() + HASH_TIMEOUT, hashing).await?;
+                let hash = self
+                    .service
+                    .keys()
+                    .scan_with_memory(&self.permit, bytes, Instant::now() + HASH_TIMEOUT, hashing)
+                    .await?;
                 (hash.map_err(RequestError::from)?, compacted)
             }
         };

@@ -61,6 +61,15 @@ macro_rules! unary {
     };
 }
 
+/// As `unary!`, for a handler that encodes its response itself, because that may be large.
+macro_rules! large {
+    ($handler:ident) => {
+        MethodHandler::Request(|call, body| {
+            reply_with(call, Box::pin(async move { call.$handler(decode(body)?).await }))
+        })
+    };
+}
+
 /// Sends what a handler returns. It is apart from `unary!`, so that it is compiled once and not for each method.
 fn reply_with<'a>(
     call: &'a Call,
@@ -92,8 +101,8 @@ pub(super) const METHODS: &[Method] = &[
     method("/etcdserverpb.Lease/LeaseGrant", User, unary!(lease_grant), &["lease/grant"]),
     method("/etcdserverpb.Lease/LeaseRevoke", User, unary!(lease_revoke), &["lease/revoke", "kv/lease/revoke"]),
     method("/etcdserverpb.Lease/LeaseKeepAlive", User, Requests(Call::keep_alive), &["lease/keepalive"]).only_replying(),
-    method("/etcdserverpb.Lease/LeaseTimeToLive", User, unary!(lease_time_to_live), &["lease/timetolive", "kv/lease/timetolive"]),
-    method("/etcdserverpb.Lease/LeaseLeases", User, unary!(lease_leases), &["lease/leases", "kv/lease/leases"]),
+    method("/etcdserverpb.Lease/LeaseTimeToLive", User, large!(lease_time_to_live), &["lease/timetolive", "kv/lease/timetolive"]),
+    method("/etcdserverpb.Lease/LeaseLeases", User, large!(lease_leases), &["lease/leases", "kv/lease/leases"]),
     method("/etcdserverpb.Cluster/MemberAdd", Membership, unary!(member_add), &["cluster/member/add"]),
     method("/etcdserverpb.Cluster/MemberRemove", Membership, unary!(member_remove), &["cluster/member/remove"]),
     method("/etcdserverpb.Cluster/MemberUpdate", Membership, unary!(member_update), &["cluster/member/update"]),

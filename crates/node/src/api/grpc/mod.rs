@@ -62,6 +62,14 @@ fn descriptors() -> BTreeMap<String, MethodDescriptor> {
         .collect()
 }
 
+/// Returns the path of each method, its description if it is etcd's, and its paths in the gateway.
+#[cfg(test)]
+pub(super) fn all_methods() -> Vec<(&'static str, Option<MethodDescriptor>, &'static [&'static str])> {
+    let described = descriptors();
+    let rows = methods::METHODS.iter();
+    rows.map(|row| (row.operation.name, described.get(row.operation.name).cloned(), row.json_paths)).collect()
+}
+
 impl Call {
     /// When a call that came just now must be answered.
     fn deadline(&self) -> Instant {

@@ -19,10 +19,10 @@ use crate::api::request::call::admit;
 use crate::api::request::operation::{Operation, RequestKind};
 use crate::api::request::record::{RequestEnd, RequestRecord, trace_of};
 use crate::etcd::DESCRIPTORS;
-use crate::service::{RequestClass, RouteNeed, Service};
+use crate::service::{RequestClass, RouteNeed, Service, Share};
 use crate::traffic::{RequestStage, RequestTrace};
 
-/// A lock or campaign up to this size holds no share of the memory for requests while it waits.
+/// The charge of its stream covers a lock or a campaign up to this size.
 const QUEUED_FREE_BYTES: usize = 2 << 10;
 
 /// Everything that a gRPC request can reach.
@@ -62,6 +62,16 @@ impl MethodRoute {
             counted: self.counters.map(|counters| counters.begin(arrived)),
             record: RequestRecord::new(service, &self.method.operation, None, trace, arrived),
         }
+    }
+}
+
+impl Call {
+    /// Charges for a request that may wait for a lock for hours. It is in memory twice while its key is written.
+    pub(super) fn charge_wait(&self, request_bytes: usize) -> Result<Share, Status> {
+        if request_bytes <= QUEUED_FREE_BYTES {
+            return Ok(Share::default());
+        }
+        Ok(self.service.watches().charge_wait(self.permit.holder(), 2 * request_bytes)?)
     }
 }
 
@@ -186,10 +196,12 @@ impl GrpcRoutes {
             MethodHandler::Request(handler) => {
                 let request = receive(body).await?;
                 permit.trace.enter(RequestStage::Response);
-                // Thousands of calls may wait for a lock, for hours. The memory for streams accounts for small ones.
-                let is_charged =
-                    operation.kind != RequestKind::Queued || request.bytes.len() > QUEUED_FREE_BYTES;
-                let _share = is_charged.then_some(request.share);
+                let _share = if operation.kind == RequestKind::Queued {
+                    drop(request.share);
+                    call.charge_wait(request.bytes.len())?
+                } else {
+                    request.share
+                };
                 terms.enforce(Arc::clone(service), handler(call, request.bytes)).await
             }
             MethodHandler::Requests(handler) => handler(call, body),

@@ -2,11 +2,9 @@
 //!
 //! A large message takes a share for its references to rows and for the pieces on their way. The rows cost nothing while
 //! the store has them, so many clients can read much at once. After a compaction, the message may be all that keeps them.
-//! Then it needs a share of its full size, and ends if it gets none.
+//! Then they are old state, and the message ends if that takes too much.
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
@@ -16,24 +14,54 @@ use futures_util::{Stream, StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use prost::Message;
+use smallvec::SmallVec;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::Call;
-use super::late::{LateMessage, PIECE_BYTES};
-use crate::ledger::Holder;
-use crate::service::{Permit, RequestError, Service, Share};
-use crate::types::Revision;
+use super::late::{KeptRows, LateMessage, PIECE_BYTES};
+use crate::kv::Row;
+use crate::service::{ErrorCode, Hold, Permit, RequestError, Service, Share};
+use crate::time_slice::in_background;
 
-/// Between two checks whether the history was compacted.
-const COMPACTION_INTERVAL: Duration = Duration::from_millis(500);
+/// A message with more rows is put together off the I/O threads. So many take a few milliseconds.
+const INLINE_ROWS_MAX: usize = 1 << 15;
 
 /// An error resets the stream. That is the only way to end it within a message.
 pub(super) type BodyFrame = Result<Frame<Bytes>, RequestError>;
 pub(super) type Messages<M> = stream::BoxStream<'static, Result<M, Status>>;
 
 impl Call {
+    /// Runs `assemble`, which passes over the so many `rows` of a result.
+    pub(super) async fn assemble(
+        &self,
+        rows: usize,
+        deadline: Instant,
+        assemble: impl FnOnce() -> Result<LateMessage, Status> + Send + 'static,
+    ) -> Result<LateMessage, Status> {
+        if rows <= INLINE_ROWS_MAX {
+            return assemble();
+        }
+        // The box keeps the future of each small response small.
+        Box::pin(self.assemble_apart(rows * size_of::<Row>(), deadline, Box::new(assemble))).await
+    }
+
+    async fn assemble_apart(
+        &self,
+        bytes: usize,
+        deadline: Instant,
+        assemble: Box<dyn FnOnce() -> Result<LateMessage, Status> + Send>,
+    ) -> Result<LateMessage, Status> {
+        // The share also bounds how many threads do this.
+        let share =
+            self.service.charges().response_share(self.permit.holder(), bytes, bytes, deadline).await?;
+        let payer = self.service.meters().payer(&self.permit);
+        let assembled = spawn_blocking(move || (payer.measure(|| in_background(assemble)), share)).await;
+        assembled.map_err(|error| Status::internal(error.to_string()))?.0
+    }
+
     /// Ends a call with `message`, which is framed.
     pub(super) async fn reply(
         &self,
@@ -56,9 +84,12 @@ impl Call {
         }
         // Values from the disk share no memory with the store, so only a few are free.
         if message.size_bytes() <= free_bytes && message.take_all_cached() {
-            return Ok(Either::Left(stream::iter(message.map(|piece| Ok(Frame::data(piece))))));
+            // Encoded at once, so that a client that does not read keeps no rows, and no list of them.
+            let pieces: SmallVec<[Bytes; 1]> = message.collect();
+            return Ok(Either::Left(stream::iter(pieces.into_iter().map(|piece| Ok(Frame::data(piece))))));
         }
-        let compacted = self.service.handle()?.summary().compact_revision;
+        let KeptRows { bytes, newest } = message.kept_rows();
+        let hold = self.service.old_state.hold(newest, bytes);
         // The connection has one piece, and the next one waits for it.
         let bytes = message.window_bytes() + message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
         let share = self
@@ -70,7 +101,7 @@ impl Call {
         self.service.keys().load_values(permit, message.window(), deadline).await?;
         let (frames_in, mut frames) = mpsc::channel(1);
         // A body is not polled while its client does not read, so only a task can release the rows then.
-        let feeding = feed(Arc::clone(&self.service), permit.clone(), (message, compacted), share, frames_in);
+        let feeding = feed(Arc::clone(&self.service), permit.clone(), (message, hold), share, frames_in);
         tokio::spawn(self.service.meters().payer(permit).run(feeding));
         Ok(Either::Right(stream::poll_fn(move |cx| frames.poll_recv(cx))))
     }
@@ -79,7 +110,7 @@ impl Call {
 async fn feed(
     service: Arc<Service>,
     permit: Permit,
-    message: (LateMessage, Revision),
+    message: (LateMessage, Hold),
     share: Share,
     frames: mpsc::Sender<BodyFrame>,
 ) {
@@ -92,11 +123,10 @@ async fn feed(
 async fn send_all(
     service: &Service,
     permit: &Permit,
-    (mut message, compacted): (LateMessage, Revision),
+    (mut message, mut hold): (LateMessage, Hold),
     frames: &mpsc::Sender<BodyFrame>,
 ) -> Result<(), RequestError> {
-    let mut kept = pin!(share_after_compaction(service, permit.holder(), compacted, message.size_bytes()));
-    let (mut share, mut piece) = (None, Bytes::new());
+    let mut piece = Bytes::new();
     loop {
         tokio::select! {
             biased;
@@ -112,23 +142,14 @@ async fn send_all(
                 let Some(room) = room.ok().filter(|_| !piece.is_empty()) else { return Ok(()) };
                 room.send(Ok(Frame::data(piece.split_to(piece.len().min(2 * PIECE_BYTES)))));
             }
-            taken = &mut kept, if share.is_none() => share = Some(taken?),
+            () = hold.ended() => {
+                // Nobody else may have its million rows, and freeing them takes too long for an I/O thread.
+                spawn_blocking(move || drop(message));
+                let detail = "the response is read too slowly, and keeps too much that was deleted or overwritten since";
+                return Err(RequestError::new(ErrorCode::Overloaded, detail));
+            }
         }
     }
-}
-
-async fn share_after_compaction(
-    service: &Service,
-    holder: &Holder,
-    before: Revision,
-    bytes: usize,
-) -> Result<Share, RequestError> {
-    let replica = service.handle()?;
-    let compacted = || replica.summary().compact_revision;
-    while compacted() == before {
-        sleep(COMPACTION_INTERVAL).await;
-    }
-    service.compacted_memory.acquire(holder, bytes, service.time(Instant::now(), None).deadline()).await
 }
 
 /// The last frame of a call.

@@ -79,6 +79,16 @@ pub(super) fn status(error: &RequestError) -> Status {
     status
 }
 
+/// The failure of a response whose write has been applied. No refusal has this code, so no client takes it for one and repeats the write.
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+pub(super) fn after_write(failure: Status) -> Status {
+    let detail = failure.metadata().get(DETAIL).and_then(|detail| detail.to_str().ok());
+    let why = detail.unwrap_or(failure.message());
+    // The advice behind the colon is for a read, which can be repeated.
+    let why = why.split_once(": ").map_or(why, |(cause, _)| cause);
+    Status::unknown(format!("the request was applied, but its response could not be sent: {why}"))
+}
+
 fn in_etcds_words(error: &RequestError) -> Status {
     let code = match error.failure {
         RequestFailure::Denied(refusal) => return access(refusal, &error.detail),

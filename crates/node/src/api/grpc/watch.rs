@@ -1,5 +1,7 @@
 //! etcd's service `Watch`: one stream of requests that add and cancel watchers, and one of all that they see.
 
+mod large_revision;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +15,7 @@ use tonic::codec::BufferSettings;
 use tonic::{Code, Status, Streaming};
 use tonic_prost::ProstDecoder;
 
+use self::large_revision::LargeRevision;
 use super::late::{LateEvent, LateMessage};
 use super::status::{STOPPED, refuse, status};
 use super::{Call, GrpcResult, GrpcRoutes, STREAMED_BYTES_MAX, keys, sending};
@@ -54,7 +57,7 @@ impl Call {
             let frames = async {
                 let Some(response) = call.next().await? else { return Ok(None) };
                 // After this code, clients resume where they were.
-                let frames = call.api.frames(response.framed()?, FREE_BYTES, call.api.deadline()).await;
+                let frames = call.api.frames(response, FREE_BYTES, call.api.deadline()).await;
                 frames.map(Some).map_err(|error| {
                     tracing::warn!("aborted a watch stream: {error}");
                     Status::unavailable(error.detail)
@@ -62,7 +65,12 @@ impl Call {
             };
             Some(match frames.await {
                 Ok(Some(frames)) => (frames.left_stream(), Some(call)),
-                ended => (sending::trailers(ended.err().as_ref()).right_stream(), None),
+                // Trailers would make a client take what it has of the revision for all of it, or for a broken message.
+                Err(status) if call.is_within_revision() => {
+                    let reset = RequestError::new(ErrorCode::Timeout, status.message().to_owned());
+                    (stream::iter([Err(reset)]).left_stream().right_stream(), None)
+                }
+                ended => (sending::trailers(ended.err().as_ref()).right_stream().right_stream(), None),
             })
         });
         Ok(sending::response(responses.flatten()))
@@ -84,6 +92,8 @@ struct WatchCall {
     next_id: i64,
     /// They are sent before anything else.
     responses: VecDeque<LateMessage>,
+    /// Nothing else is sent until it is complete.
+    large: Option<LargeRevision>,
     progress_request: ProgressRequest,
     progress_due: Interval,
     interruption: BoxFuture<'static, Status>,
@@ -146,18 +156,24 @@ impl WatchCall {
             ids: BTreeMap::new(),
             next_id: 0,
             responses: VecDeque::new(),
+            large: None,
             progress_request: ProgressRequest::None,
         }
     }
 
-    /// Waits for the next response. `None`: there are no watchers, and the client cannot add any.
+    /// Waits for the next response, or piece of one, and frames it. `None`: there are no watchers, and the client cannot add any.
     async fn next(&mut self) -> Result<Option<LateMessage>, Status> {
         loop {
+            if self.large.is_some()
+                && let Some(part) = Box::pin(self.next_part()).await?
+            {
+                return Ok(Some(part));
+            }
             if self.responses.is_empty() && self.progress_request != ProgressRequest::None {
                 self.serve_progress_request()?;
             }
             if let Some(response) = self.responses.pop_front() {
-                return Ok(Some(response));
+                return response.framed().map(Some);
             }
             if let Some(status) = self.end.take() {
                 return Err(status);
@@ -172,6 +188,7 @@ impl WatchCall {
                     None => self.is_open = false,
                 },
                 delivered = self.stream.next_or_why() => match delivered {
+                    Some((id, Ok(first_part))) if first_part.is_partial => self.begin_large(id, &first_part),
                     Some((id, delivery)) => self.deliver(id, delivery)?,
                     None => self.send_away(refuse(STOPPED))?,
                 },

@@ -31,6 +31,17 @@ pub(super) async fn json_held(
     json_within(service, permit, body, Share::default(), deadline).await
 }
 
+/// As [`json_held`], for text that was encoded on another thread.
+pub(super) async fn json_encoded(
+    Call { service, permit, .. }: &Call,
+    mut text: Vec<u8>,
+    deadline: Instant,
+) -> HttpResult {
+    text.shrink_to_fit();
+    let bytes = text.len();
+    Ok(answer(body_of(service, permit, text.into(), bytes, deadline).await?))
+}
+
 /// Reserves the memory for a response with these rows, and loads them.
 /// Encoding it first would keep an I/O thread busy for requests that then wait.
 pub(super) async fn reserve_for(

@@ -3,15 +3,14 @@
 use axum::extract::Request;
 use kuberaft_types::internal::shown_name;
 
-use super::json::{json, json_held, parse, read_json};
+use super::json::{json, json_encoded, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
 use crate::client::internal::RevokedLeases;
 use crate::client::wire::{
-    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseListing, LeaseRequest, LeaseTime, ListedLease,
-    TTL_SECONDS_MAX,
+    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeaseTime, ListedLease, TTL_SECONDS_MAX,
 };
 use crate::kv::internal::user_of_lease;
 use crate::service::no_lease;
@@ -19,6 +18,8 @@ use crate::types::LeaseId;
 
 /// Longest body: one number.
 const BODY_BYTES_MAX: usize = 1 << 10;
+/// A lease in a listing, with a usual name of its user.
+const LISTED_BYTES: usize = 128;
 
 /// `POST /v1/leases`.
 pub(super) async fn grant(call: &Call, request: Request) -> HttpResult {
@@ -44,18 +45,27 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
     let leases = call.service.leasing().list(&call.permit, deadline).await?;
-    let remaining = call.service.leasing().remaining_seconds(&leases, deadline).await?;
     let shows = call.service.access().shows_lease_user(&call.permit);
-    let entry = |(lease, seconds): (&crate::kv::Lease, Option<u64>)| {
-        let record = lease.record();
-        let mut listed = ListedLease::from(LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds });
-        listed.user = user_of_lease(lease).filter(|user| shows(user)).map(str::to_owned);
-        (listed.keys, listed.remaining_seconds) = (Some(lease.key_count() as u64), seconds);
-        listed
+    let bytes = leases.len_max() * LISTED_BYTES;
+    // One at a time, because a list of them would take as much memory again as its text.
+    let encode = move || {
+        let mut text = Vec::with_capacity(bytes);
+        text.extend(br#"{"leases":["#);
+        for (number, lease) in leases.iter().enumerate() {
+            let record = lease.record();
+            let mut listed =
+                ListedLease::from(LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds });
+            listed.user = user_of_lease(lease).filter(|user| shows(user)).map(str::to_owned);
+            listed.keys = Some(lease.key_count() as u64);
+            listed.remaining_seconds = leases.remaining_seconds(lease);
+            text.extend((number > 0).then_some(b','));
+            serde_json::to_writer(&mut text, &listed).expect("a lease has only string keys");
+        }
+        text.extend(b"]}");
+        text
     };
-    let mut listing = LeaseListing::default();
-    listing.leases = leases.iter().zip(remaining).map(entry).collect();
-    json_held(call, &listing, deadline).await
+    let text = call.service.keys().build(&call.permit, bytes, deadline, encode).await?;
+    json_encoded(call, text, deadline).await
 }
 
 /// `GET /v1/leases/{id}`.

@@ -58,6 +58,8 @@ pub(super) mod tests;
 pub use declaration::desired_access;
 pub use gate::{AllowedHost, AllowedHostError};
 pub use reports::own_reports;
+#[cfg(test)]
+pub(super) use routes::all_routes;
 pub use scenarios::Scenarios;
 pub use serve::{Access, serve, serve_unix, serve_with};
 pub use settings::{ConnectionSettings, HttpSettings};

@@ -160,3 +160,10 @@ impl Route {
         Self { operation: Operation { class: Some(class), ..self.operation }, ..self }
     }
 }
+
+/// Returns the methods and the path of each row. The gateway's are those of gRPC.
+#[cfg(test)]
+pub(in crate::api) fn all_routes() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let routes = REPORTS.iter().chain(FOR_CLIENTS).filter(|route| !matches!(route.handler, Gateway));
+    routes.map(|route| (route.methods, route.path))
+}

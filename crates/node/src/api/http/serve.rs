@@ -408,7 +408,7 @@ async fn serve_connection(
         service
     ));
     let mut idle_check = interval(idle_timeout.max(Duration::from_millis(1)));
-    let held = [Resource::Responses, Resource::CompactedRows, Resource::Translations];
+    let held = [Resource::Responses, Resource::Translations];
     let memory_waits = || held.map(|resource| checked.service.budget(resource).waits());
     let (mut begun_before, mut waits_before) = (None, memory_waits());
     let serving = async {

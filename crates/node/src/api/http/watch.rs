@@ -2,12 +2,13 @@
 //!
 //! Each revision is one event, whose id is the revision. A client that comes back with `Last-Event-ID` misses nothing,
 //! unless the history was compacted or its permission was revoked. Without changes, an event of type `progress` moves the id forward. Changes that wait
-//! for a slow client have a share of the memory for answers.
+//! for a slow client have a share of the memory for answers. Without one, they go back to the history.
 //!
 //! A member without a leader would miss changes unnoticed, so its watches end with `no_leader`, unless they have `hasleader: false`.
 
 use std::collections::VecDeque;
 use std::future::ready;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use crate::api::request::body::SMALL_BYTES;
 use crate::api::request::leader::{has_leader_header, while_led};
 use crate::client::internal::{X_CLUSTER, X_CONTINUES, X_PROGRESS};
 use crate::client::wire::{ChangeEntry, Text, X_REVISION};
-use crate::kv::{Keys, RowChange};
+use crate::kv::{Delivery, Keys, Row, RowChange};
 use crate::service::{ErrorCode, RequestError, Service, Share, Watch};
 use crate::types::Revision;
 
@@ -35,8 +36,11 @@ use crate::types::Revision;
 /// notices that a client is gone.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A piece ends with the change that gives it this many bytes of keys and values.
+/// A piece ends with the change that gives it about this many bytes.
 const PIECE_BYTES: usize = 128 << 10;
+/// The names and numbers of one change in JSON.
+const ENTRY_BYTES: usize = 128;
+const EVENT_END: &[u8] = b"]}\n\n";
 
 /// `GET /v1/watch`.
 pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
@@ -71,6 +75,7 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
         hasleader,
         stop_notice: call.service.oversight.stop_notice(),
         changes: VecDeque::new(),
+        is_partial: false,
         is_within_event: false,
         has_ended: false,
         share: Share::default(),
@@ -136,6 +141,8 @@ struct EventFeed {
     stop_notice: tokio::sync::watch::Receiver<()>,
     /// What is left of the last delivery.
     changes: VecDeque<RowChange>,
+    /// Its revision continues in the next one.
+    is_partial: bool,
     is_within_event: bool,
     has_ended: bool,
     /// Of the last piece, until the connection asks for the next.
@@ -149,34 +156,59 @@ impl EventFeed {
         if self.has_ended {
             return Ok(None);
         }
-        if self.changes.is_empty() {
-            self.changes = VecDeque::new();
-            let delivered = tokio::select! {
-                delivered = timeout(self.interval, self.watch.next_audited(self.service.audit())) => delivered,
-                Ok(()) = self.stop_notice.changed() => return Ok(Some(progress(&self.watch))),
-            };
-            match delivered {
-                Err(_elapsed) => return Ok(Some(self.after_silence().await)),
-                Ok(Ok(None)) => {
-                    // The node stops. The client resumes elsewhere after this id, which must not be compacted by then.
-                    self.has_ended = true;
-                    return Ok(Some(progress(&self.watch)));
-                }
-                Ok(Ok(Some(delivery))) => self.changes = delivery.changes.into(),
-                Ok(Err(error)) => {
-                    self.has_ended = true;
-                    let kind = match error.code() {
-                        _ if error.is_denial() => "denied",
-                        ErrorCode::Compacted => "compacted",
-                        // A new request will do, as after authentication was enabled.
-                        _ => return Ok(None),
-                    };
-                    return Ok(Some(last_event(kind, &error)));
+        loop {
+            if self.changes.is_empty() {
+                self.changes = VecDeque::new();
+                if self.is_within_event {
+                    self.continue_event().await?;
+                } else if let ControlFlow::Break(piece) = self.await_changes().await {
+                    return Ok(piece);
                 }
             }
+            if let Some(count) = self.load().await? {
+                return Ok(Some(self.encode(count)));
+            }
         }
-        let count = self.load().await?;
-        Ok(Some(self.encode(count)))
+    }
+
+    fn take(&mut self, delivery: Delivery) {
+        (self.changes, self.is_partial) = (delivery.changes.into(), delivery.is_partial);
+    }
+
+    /// Takes the next part of a revision. Nothing else can be sent in the middle of an event, not even why the watch ends.
+    async fn continue_event(&mut self) -> Result<(), RequestError> {
+        let part = self.watch.next_audited(self.service.audit()).await?;
+        self.take(part.ok_or_else(|| RequestError::new(ErrorCode::NoLeader, "this node is stopping"))?);
+        Ok(())
+    }
+
+    /// Takes the next changes, or breaks with what the stream has in their place.
+    async fn await_changes(&mut self) -> ControlFlow<Option<Vec<u8>>> {
+        let delivered = tokio::select! {
+            delivered = timeout(self.interval, self.watch.next_audited(self.service.audit())) => delivered,
+            Ok(()) = self.stop_notice.changed() => return ControlFlow::Break(Some(progress(&self.watch))),
+        };
+        ControlFlow::Break(match delivered {
+            Ok(Ok(Some(delivery))) => {
+                self.take(delivery);
+                return ControlFlow::Continue(());
+            }
+            Err(_elapsed) => Some(self.after_silence().await),
+            Ok(Ok(None)) => {
+                // The node stops. The client resumes elsewhere after this id, which must not be compacted by then.
+                self.has_ended = true;
+                Some(progress(&self.watch))
+            }
+            Ok(Err(error)) => {
+                self.has_ended = true;
+                match error.code() {
+                    _ if error.is_denial() => Some(last_event("denied", &error)),
+                    ErrorCode::Compacted => Some(last_event("compacted", &error)),
+                    // A new request will do, as after authentication was enabled.
+                    _ => None,
+                }
+            }
+        })
     }
 
     /// Returns what follows an interval without changes.
@@ -205,24 +237,50 @@ impl EventFeed {
         }
     }
 
-    /// Waits for the memory of the next changes, and loads them. Returns how many they are.
-    async fn load(&mut self) -> Result<usize, RequestError> {
-        let (mut rows, mut count, mut bytes) = (Vec::new(), 0, 0);
-        for change in &mut self.changes {
-            if bytes >= PIECE_BYTES {
+    /// Loads the next changes, and returns how many they are. If there is no memory for them, it puts them back, waits for it, and
+    /// returns `None`.
+    async fn load(&mut self) -> Result<Option<usize>, RequestError> {
+        let (mut count, mut piece_bytes) = (0, 0);
+        for change in &self.changes {
+            if piece_bytes >= PIECE_BYTES {
                 break;
             }
             count += 1;
-            bytes += change.row().key().len();
-            rows.extend(change.valued_row().inspect(|row| bytes += row.value_len()));
+            let valued = if change.row().is_deletion() { change.previous() } else { Some(change.row()) };
+            piece_bytes += ENTRY_BYTES + 2 * change.row().key().len() + valued.map_or(0, Row::value_len);
         }
-        let (service, holder) = (&self.service, self.watch.permit().holder());
+        // The later ones stay in memory too, also after a compaction.
+        let later_bytes = self.changes.iter().skip(count).map(RowChange::footprint).sum::<u64>();
+        let bytes = piece_bytes
+            + usize::try_from(later_bytes).unwrap_or_default()
+            + self.changes.capacity() * size_of::<RowChange>();
+        let service = Arc::clone(&self.service);
         let deadline = || Instant::now() + service.settings.request_timeout;
-        // The watch cannot go without them, as it will not see them again.
-        while bytes > SMALL_BYTES && self.share.amount() == 0 {
-            self.share = service.answer_memory.acquire(holder, bytes, deadline()).await.unwrap_or_default();
+        if bytes > SMALL_BYTES && !self.charge(bytes) {
+            if let Some(first) = std::mem::take(&mut self.changes).front() {
+                self.watch.put_back(first.row().revision(), self.is_within_event);
+            }
+            while self.share.amount() == 0 {
+                let share =
+                    service.answer_memory.acquire(self.watch.permit().holder(), bytes, deadline()).await;
+                self.share = share.unwrap_or_default();
+            }
+            return Ok(None);
         }
-        service.keys().load_values(self.watch.permit(), rows, deadline()).await.map(|()| count)
+        let rows = self.changes.iter_mut().take(count).filter_map(RowChange::valued_row).collect();
+        service.keys().load_values(self.watch.permit(), rows, deadline()).await.map(|()| Some(count))
+    }
+
+    /// Returns false if it would have to wait.
+    fn charge(&mut self, bytes: usize) -> bool {
+        let (budget, holder) = (&self.service.answer_memory, self.watch.permit().holder());
+        if self.share.amount() == 0 {
+            self.share = budget.take_if_free(holder, bytes).unwrap_or_default();
+        } else if let more @ 1.. = bytes.saturating_sub(self.share.amount()) {
+            // It has waited for these changes, and a few more have come since. Waiting again might never end.
+            self.share.merge(budget.overdraw(holder, more));
+        }
+        self.share.amount() > 0
     }
 
     /// The data of each event is a [`WatchEvent`](crate::client::wire::WatchEvent).
@@ -231,7 +289,9 @@ impl EventFeed {
         for _ in 0..count {
             let Some(change) = self.changes.pop_front() else { break };
             let revision = change.row().mod_revision();
-            if !self.is_within_event {
+            if self.is_within_event {
+                text.push(b',');
+            } else {
                 text.extend(
                     format!("event: changes\nid: {revision}\ndata: {{\"revision\":{revision},\"changes\":[")
                         .bytes(),
@@ -239,8 +299,14 @@ impl EventFeed {
             }
             serde_json::to_writer(&mut text, &change_entry(&change)).expect("changes have only string keys");
             self.is_within_event =
-                self.changes.front().is_some_and(|next| next.row().mod_revision() == revision);
-            text.extend(if self.is_within_event { "," } else { "]}\n\n" }.bytes());
+                self.changes.front().map_or(self.is_partial, |next| next.row().mod_revision() == revision);
+            if !self.is_within_event {
+                text.extend(EVENT_END);
+            }
+        }
+        // The last part of a revision may have no changes.
+        if count == 0 && std::mem::take(&mut self.is_within_event) {
+            text.extend(EVENT_END);
         }
         text.shrink_to_fit();
         text

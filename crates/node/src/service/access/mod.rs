@@ -138,9 +138,9 @@ impl AccessOps {
     }
 
     /// Returns a test of whether `permit` may learn that a lease is a certain user's.
-    pub(crate) fn shows_lease_user(&self, permit: &Permit) -> impl Fn(&str) -> bool {
-        let is_root = self.is_root(permit);
-        move |user| is_root || matches!(permit.principal(), Principal::User { name, .. } if **name == *user)
+    pub(crate) fn shows_lease_user(&self, permit: &Permit) -> impl Fn(&str) -> bool + use<> {
+        let (is_root, principal) = (self.is_root(permit), permit.principal().clone());
+        move |user| is_root || matches!(&principal, Principal::User { name, .. } if **name == *user)
     }
 
     /// Users and roles as of now or, without a quorum, as this node has them. Clients must be able to log in and see a

@@ -16,6 +16,7 @@ use super::local::{MemberAddress, MemberLookup, Milestones, started};
 use super::maintenance::Upkeep;
 use super::members::{MemberLinks, Roster};
 use super::meters::Meters;
+use super::old_state::OldState;
 use super::oversight::Oversight;
 use super::rule_settings::RuleSettings;
 use super::watch::Watchers;
@@ -36,8 +37,7 @@ pub struct Service {
     pub request_memory: Budget,
     /// For large values, until clients have taken them.
     pub answer_memory: Budget,
-    /// As much again for rows that slow clients keep after a compaction.
-    pub compacted_memory: Budget,
+    pub(crate) old_state: Arc<OldState>,
     pub(crate) oversight: Arc<Oversight>,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) maintenance: Arc<Upkeep>,
@@ -63,9 +63,8 @@ impl Service {
         directory: MemberLookup,
     ) -> Self {
         let ledger = Arc::new(Ledger::new(&settings, &metrics));
-        let [request_memory, answer_memory, compacted_memory] =
-            [Resource::RequestBodies, Resource::Responses, Resource::CompactedRows]
-                .map(|resource| ledger.of(resource).shared());
+        let [request_memory, answer_memory] =
+            [Resource::RequestBodies, Resource::Responses].map(|resource| ledger.of(resource).shared());
         let oversight = Arc::<Oversight>::default();
         oversight.notices_mut().waiting = Some("the replica is not running yet".into());
         Self {
@@ -74,7 +73,7 @@ impl Service {
             metrics,
             request_memory,
             answer_memory,
-            compacted_memory,
+            old_state: Arc::new(OldState::new(ledger.of(Resource::CompactedRows).shared())),
             oversight,
             maintenance: Arc::new(Upkeep::new(&ledger)),
             members: Roster { directory, connected_for: None, urls: MemberUrls::default() },

@@ -127,6 +127,7 @@ impl Parts {
             meters: meters.clone(),
             access: access.clone(),
             following: following.clone(),
+            old_state: service.old_state.clone(),
             state: service.maintenance.clone(),
         });
         let promotion = Arc::new(PromotionOps {

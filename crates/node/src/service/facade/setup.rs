@@ -91,8 +91,12 @@ impl Service {
             if is_complete {
                 self.oversight.complete();
             }
-            let watchers =
-                Watchers::follow(&replica, &self.metrics, self.budget(Resource::Watchers).shared());
+            let watchers = Watchers::follow(
+                &replica,
+                &self.metrics,
+                self.budget(Resource::Watchers).shared(),
+                &self.old_state,
+            );
             let leases = LeaseKeeper::start(
                 &replica,
                 self.settings.request_timeout,

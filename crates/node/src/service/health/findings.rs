@@ -9,8 +9,8 @@ use super::HealthOps;
 use crate::client::internal::QuotaUsage;
 use crate::driver::internal::{SupervisedReplica, replica_facts};
 use crate::driver::{Handle, ReplicaStatus, unix_ms};
-use crate::kv::internal::tenants_near_quota;
-use crate::service::local::space::quotas;
+use crate::kv::internal::{FOOTPRINT_LEVEL, tenants_near_quota};
+use crate::service::local::space::{coming_excess, quotas};
 use crate::tls::internal::certificate_expiries;
 use crate::types::NodeId;
 
@@ -108,6 +108,7 @@ impl HealthOps {
         let exceeded =
             [store.quota(), store.memory_quota()].map(|quota| quota.is_some_and(|quota| quota.is_exceeded));
         let usages = quotas(&store);
+        let coming = coming_excess(&store).filter(|_| self.local.settings.feature_level >= FOOTPRINT_LEVEL);
         drop(store);
 
         let flags = [
@@ -122,7 +123,11 @@ impl HealthOps {
             (FindingCode::NearMemoryQuota, FindingCode::MemoryQuotaExceeded),
         ];
         for ((usage, is_exceeded), (near, full)) in usages.into_iter().zip(exceeded).zip(codes) {
-            if is_exceeded || usage.percent() >= NEAR_QUOTA_PERCENT {
+            if let Some(detail) =
+                coming.as_ref().filter(|_| near == FindingCode::NearMemoryQuota && !is_exceeded)
+            {
+                found.push(Condition::new(near, detail));
+            } else if is_exceeded || usage.percent() >= NEAR_QUOTA_PERCENT {
                 let detail = format!(
                     "{}% of {} KiB is used. {}",
                     usage.percent(),

@@ -8,26 +8,27 @@ use crate::ledger::{Budget, Holder};
 use crate::service::{ErrorCode, RequestError};
 use crate::time_slice::in_background;
 
-/// Runs `read` on one of the `threads` and returns its result, or an error at `deadline`.
+/// Runs `read` on one of the `threads`, for which it counts as `weight`, and returns its result, or an error at `deadline`.
 ///
 /// `read` is given a function that returns true once nobody waits for the result. It should then return `None`.
 pub(super) async fn run<T: Send + 'static>(
-    threads: &Budget,
+    (threads, weight): (&Budget, usize),
     holder: &Holder,
     deadline: Instant,
     read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
 ) -> Result<T, RequestError> {
-    run_promptly(threads, holder, deadline, |is_cancelled| in_background(|| read(is_cancelled))).await
+    run_promptly((threads, weight), holder, deadline, |is_cancelled| in_background(|| read(is_cancelled)))
+        .await
 }
 
 /// As [`run`], for a read that mostly waits, and so need not give way to other threads.
 pub(super) async fn run_promptly<T: Send + 'static>(
-    threads: &Budget,
+    (threads, weight): (&Budget, usize),
     holder: &Holder,
     deadline: Instant,
     read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
 ) -> Result<T, RequestError> {
-    let thread = threads.acquire(holder, 1, deadline).await;
+    let thread = threads.acquire(holder, weight, deadline).await;
     let thread = thread.map_err(|refusal| RequestError::new(ErrorCode::Timeout, refusal.detail))?;
     let (result_in, result) = oneshot::channel();
     spawn_blocking(move || {
@@ -60,11 +61,12 @@ mod tests {
             None::<()>
         };
         // The runtime has one thread. The deadline fires only because the read runs on another.
-        let error =
-            run(&threads, &holder, Instant::now() + Duration::from_millis(20), endless).await.unwrap_err();
+        let error = run((&threads, 1), &holder, Instant::now() + Duration::from_millis(20), endless)
+            .await
+            .unwrap_err();
         assert_eq!(error.code(), ErrorCode::Timeout);
         assert_eq!(
-            run(&threads, &holder, Instant::now() + Duration::from_hours(1), |_| Some(7)).await.unwrap(),
+            run((&threads, 1), &holder, Instant::now() + Duration::from_hours(1), |_| Some(7)).await.unwrap(),
             7
         );
     }

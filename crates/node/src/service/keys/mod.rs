@@ -27,13 +27,17 @@ use super::proposals::compression::{compressed, may_compress};
 use super::{ErrorCode, Permit, RequestError, RequestFailure};
 use crate::driver::StoreGuard;
 use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
+use crate::kv::internal::KEPT_BYTES_MAX;
 use crate::kv::{
-    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnLimits,
-    TxnResult, View, Work,
+    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
+    TxnLimits, TxnResult, View, Work,
 };
 use crate::ledger::{Resource, Share};
 use crate::traffic::{RequestStage, scanned_rows};
-use crate::types::{Consistency, Revision};
+use crate::types::{Consistency, Revision, SMALL_REQUEST_BYTES};
+
+/// A response of this size is built in less time than it takes to hand it to another thread and back.
+const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Reads and writes keys.
 pub(crate) struct KeyOps {
@@ -97,15 +101,19 @@ impl KeyOps {
                 self.audit.note(permit, level, Subject::Submission(&submission), Err(error));
             })?;
         }
-        if let Work::Command(Command { action: Action::Txn(txn) | Action::TxnWithLease { txn, .. }, .. }) =
-            &submission.work
-            && (txn.reads_history() || txn.reads_values(&|_| true))
+        let _results = if let Work::Command(Command {
+            action: Action::Txn(txn) | Action::TxnWithLease { txn, .. },
+            ..
+        }) = &submission.work
+            && (txn.reads_ranges() || txn.reads_history() || txn.reads_values(&|_| true))
         {
             let checked = Box::pin(self.check_reads(permit, txn, deadline)).await;
             checked.inspect_err(|error| {
                 self.audit.note(permit, level, Subject::Submission(&submission), Err(error));
-            })?;
-        }
+            })?
+        } else {
+            Share::default()
+        };
         let (line, mut encoded) =
             (self.audit.begin(permit, level, Subject::Submission(&submission)), submission.encode());
         // What it was made of takes as much memory, and is dropped here unless it is forwarded.
@@ -169,14 +177,38 @@ impl KeyOps {
         refusal
     }
 
-    /// Checks what a write reads of the history and of the disk.
-    async fn check_reads(&self, permit: &Permit, txn: &Txn, deadline: Instant) -> Result<(), RequestError> {
-        permit.trace.enter(RequestStage::Scan);
+    /// Checks what a write reads of the history and of the disk, and returns the memory for the rows of its ranges. Apply builds
+    /// them, and can neither wait nor refuse.
+    async fn check_reads(
+        &self,
+        permit: &Permit,
+        txn: &Txn,
+        deadline: Instant,
+    ) -> Result<Share, RequestError> {
+        // While a snapshot loads, there is no state to estimate by, and the write need not wait for one.
+        let sizes = self
+            .local
+            .handle()?
+            .store()
+            .map(|store| (store.txn_memory_bytes(txn), store.kept_value_bytes(txn)));
+        let (result_bytes, kept_bytes) = sizes.unwrap_or_default();
+        // Apply refuses it too, but only from the feature level on at which all members do.
+        if kept_bytes > KEPT_BYTES_MAX {
+            return Err(TxnError::KeepsTooMuch.into());
+        }
         if txn.reads_history() {
+            permit.trace.enter(RequestStage::Scan);
             // Apply would read the state before the gap. Gaps are as old as the cluster, so checking here is enough.
             self.local.fresh(Consistency::Linearizable, deadline).await?.check_not_skipped(txn)?;
         }
-        self.rehearse(permit, txn, deadline).await
+        if txn.reads_values(&|_| true) {
+            permit.trace.enter(RequestStage::Scan);
+            self.rehearse(permit, txn, deadline).await?;
+        }
+        if result_bytes <= SMALL_REQUEST_BYTES {
+            return Ok(Share::default());
+        }
+        self.charges.answer_memory.acquire(permit.holder(), result_bytes, deadline).await
     }
 
     /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.
@@ -248,9 +280,9 @@ impl KeyOps {
         if view.is_brief_txn(txn) && !view.reads_stubs(txn) {
             return Ok(view.read(txn)?);
         }
-        let txn = txn.clone();
+        let (bytes, txn) = (view.txn_memory_bytes(txn), txn.clone());
         Ok(self
-            .scan(permit, deadline, move |is_cancelled| {
+            .scan_with_memory(permit, bytes, deadline, move |is_cancelled| {
                 view.loading(|view| view.read_unless(&txn, is_cancelled)).transpose()
             })
             .await???)
@@ -267,11 +299,27 @@ impl KeyOps {
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
+        self.run_large_read(permit, 0, deadline, read).await
+    }
+
+    /// As [`KeyOps::run_long_read`], for a read that takes `bytes` of memory while it runs.
+    ///
+    /// It takes the place of as many threads as its part of `--answer-memory` says. The memory for responses would not do: it may be
+    /// full of slow clients' data, and a large sort would never get all of it.
+    pub(crate) async fn run_large_read<T: Send + 'static>(
+        &self,
+        permit: &Permit,
+        bytes: usize,
+        deadline: Instant,
+        read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
+    ) -> Result<T, RequestError> {
         let payer = self.meters.payer(permit);
         let read = move |is_cancelled: &dyn Fn() -> bool| payer.measure(|| read(is_cancelled));
+        let threads = self.local.budget(Resource::LongReads);
+        let weight =
+            bytes.saturating_mul(threads.bound()).div_ceil(self.local.settings.answer_memory_bytes.max(1));
         // The box keeps the future of each brief read small.
-        Box::pin(long_reads::run(self.local.budget(Resource::LongReads), permit.holder(), deadline, read))
-            .await
+        Box::pin(long_reads::run((threads, weight), permit.holder(), deadline, read)).await
     }
 
     /// As [`KeyOps::run_long_read`], as a stage of a request.
@@ -281,10 +329,35 @@ impl KeyOps {
         deadline: Instant,
         read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
     ) -> Result<T, RequestError> {
+        self.scan_with_memory(permit, 0, deadline, read).await
+    }
+
+    /// As [`KeyOps::scan`], for one that takes `bytes` of memory while it runs.
+    pub(crate) async fn scan_with_memory<T: Send + 'static>(
+        &self,
+        permit: &Permit,
+        bytes: usize,
+        deadline: Instant,
+        read: impl FnOnce(&dyn Fn() -> bool) -> Option<T> + Send + 'static,
+    ) -> Result<T, RequestError> {
         permit.trace.enter(RequestStage::Scan);
-        let result = self.run_long_read(permit, deadline, read).await;
+        let result = self.run_large_read(permit, bytes, deadline, read).await;
         permit.trace.enter(RequestStage::Response);
         result
+    }
+
+    /// Builds a response of `bytes`: at once if it is small, and else as a scan.
+    pub(crate) async fn build<T: Send + 'static>(
+        &self,
+        permit: &Permit,
+        bytes: usize,
+        deadline: Instant,
+        build: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, RequestError> {
+        if bytes <= INLINE_BYTES_MAX {
+            return Ok(build());
+        }
+        self.scan_with_memory(permit, bytes, deadline, |_| Some(build())).await
     }
 
     /// The state from which `permit` may read `keys`. The guard makes apply wait.
@@ -363,10 +436,11 @@ impl KeyOps {
         if view.is_brief_range(request) && request.sort.is_none_or(|sort| sort.by != SortBy::Value) {
             return Ok((view.range(request)?, revision));
         }
-        let request = request.clone();
+        let (bytes, request) = (view.range_memory_bytes(request), request.clone());
         // The box keeps the future of each brief read small.
-        let scan =
-            Box::pin(self.scan(permit, deadline, move |_| Some(view.loading(|view| view.range(&request)))));
+        let scan = Box::pin(self.scan_with_memory(permit, bytes, deadline, move |_| {
+            Some(view.loading(|view| view.range(&request)))
+        }));
         Ok((scan.await???, revision))
     }
 

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
+use std::hash::BuildHasher;
 
 use bytes::Bytes;
 use kuberaft_types::internal::key_group;
@@ -17,6 +18,10 @@ use crate::types::Consistency;
 
 /// Rows that are read between two checks for cancellation.
 const BATCH_ROWS: usize = 4_096;
+/// The history is summed up in several passes, each for the names of about so many changes. They fill a table of 2^19 places.
+const PASS_CHANGES: u64 = 400_000;
+/// What the two tables take for each, at most.
+const SUM_BYTES: usize = 160;
 
 impl KeyOps {
     /// Returns the `limit` largest keys below `prefix`, by their current values or by those that only the history has.
@@ -33,7 +38,15 @@ impl KeyOps {
         let rows = if is_history { changes_after(&view, view.compact_revision()) } else { view.count(&keys) };
         permit.trace.note(|notes| notes.read(&keys, rows));
         let scan = if is_history { of_history } else { of_values };
-        self.scan(permit, deadline, move |is_cancelled| scan(&view, &prefix, limit, is_cancelled)).await
+        let bytes = if is_history {
+            usize::try_from(rows.min(PASS_CHANGES)).unwrap_or_default() * SUM_BYTES
+        } else {
+            0
+        };
+        self.scan_with_memory(permit, bytes, deadline, move |is_cancelled| {
+            scan(&view, &prefix, limit, is_cancelled)
+        })
+        .await
     }
 }
 
@@ -61,40 +74,46 @@ fn of_values(
     Some(SizeReport { largest: largest.into_rows(), ..report })
 }
 
-/// The sums borrow their keys, and take a fraction of the memory that the history has for them.
 fn of_history(
     view: &View,
     prefix: &[u8],
     limit: usize,
     is_cancelled: &dyn Fn() -> bool,
 ) -> Option<SizeReport> {
+    let passes = changes_after(view, view.compact_revision()).div_ceil(PASS_CHANGES).max(1);
+    let hasher = foldhash::fast::RandomState::default();
     let mut report = SizeReport::default();
-    let mut keys = Sums::default();
-    let mut prefixes = Sums::default();
-    for (scanned, change) in view.changes(view.compact_revision().next()).into_iter().flatten().enumerate() {
-        if scanned % BATCH_ROWS == 0 && is_cancelled() {
-            return None;
-        }
-        let Some(row) = change.previous().filter(|row| row.key().starts_with(prefix)) else { continue };
-        report.count += 1;
-        report.bytes += size_of(row);
-        let group = key_group(row.key(), prefix.len());
-        for (sums, name) in
-            [(&mut keys, (row.key(), false)), (&mut prefixes, (group, group.len() < row.key().len()))]
+    let (mut largest_keys, mut largest_prefixes) = (LargestRows::new(limit), LargestRows::new(limit));
+    for pass in 0..passes {
+        let (mut keys, mut prefixes) = (Sums::default(), Sums::default());
+        (report.count, report.bytes) = (0, 0);
+        for (scanned, change) in
+            view.changes(view.compact_revision().next()).into_iter().flatten().enumerate()
         {
-            let (bytes, count) = sums.entry(name).or_default();
-            *bytes += size_of(row);
-            *count += 1;
+            if scanned % BATCH_ROWS == 0 && is_cancelled() {
+                return None;
+            }
+            let Some(row) = change.previous().filter(|row| row.key().starts_with(prefix)) else { continue };
+            report.count += 1;
+            report.bytes += size_of(row);
+            let group = key_group(row.key(), prefix.len());
+            for (sums, name) in
+                [(&mut keys, (row.key(), false)), (&mut prefixes, (group, group.len() < row.key().len()))]
+            {
+                if hasher.hash_one(name) % passes == pass {
+                    let (bytes, count) = sums.entry(name).or_default();
+                    *bytes += size_of(row);
+                    *count += 1;
+                }
+            }
+        }
+        for (sums, largest) in [(keys, &mut largest_keys), (prefixes, &mut largest_prefixes)] {
+            for ((name, is_prefix), (bytes, count)) in sums {
+                largest.offer((Reverse(bytes), name, is_prefix, count));
+            }
         }
     }
-    let largest = |sums: Sums<'_>| {
-        let mut largest = LargestRows::new(limit);
-        for ((name, is_prefix), (bytes, count)) in sums {
-            largest.offer((Reverse(bytes), name, is_prefix, count));
-        }
-        largest.into_rows()
-    };
-    Some(SizeReport { largest: largest(keys), prefixes: largest(prefixes), ..report })
+    Some(SizeReport { largest: largest_keys.into_rows(), prefixes: largest_prefixes.into_rows(), ..report })
 }
 
 /// Bytes and versions, by name and whether that is a prefix.

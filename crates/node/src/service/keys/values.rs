@@ -94,7 +94,7 @@ impl KeyOps {
             Some(payer.measure(|| load_rows(&mut cold, Caching::Fill)).map(|()| cold))
         };
         let loaded = Box::pin(long_reads::run_promptly(
-            self.local.budget(Resource::DiskReads),
+            (self.local.budget(Resource::DiskReads), 1),
             permit.holder(),
             deadline,
             read,

@@ -34,15 +34,33 @@ impl LocalReplica {
 /// Returns the usage of the quota and of the memory quota.
 pub(in crate::service) fn quotas(state: &View) -> [QuotaUsage; 2] {
     [
-        ("quota", "--quota-bytes", state.live_bytes(), state.quota()),
-        ("memory quota", "--memory-quota-bytes", state.resident_bytes(), state.memory_quota()),
+        ("quota", "--quota-bytes", state.live_bytes(), lease_bytes(state), state.quota()),
+        (
+            "memory quota",
+            "--memory-quota-bytes",
+            state.memory_bytes(),
+            state.lease_memory_bytes(),
+            state.memory_quota(),
+        ),
     ]
-    .map(|(name, flag, bytes, quota)| QuotaUsage {
+    .map(|(name, flag, bytes, lease_bytes, quota)| QuotaUsage {
         name: name.into(),
         flag: flag.into(),
         bytes,
         quota_bytes: quota.map_or(0, |quota| quota.bytes),
         leases: state.lease_count(),
-        lease_bytes: lease_bytes(state),
+        lease_bytes,
+    })
+}
+
+/// Says so if the memory quota will be exceeded once the upgrade is finalized, because it then counts what memory really holds.
+pub(in crate::service) fn coming_excess(state: &View) -> Option<String> {
+    let (bytes, quota) = (state.coming_memory_bytes()?, state.memory_quota()?.bytes);
+    (bytes > quota).then(|| {
+        format!(
+            "Once the upgrade is finalized, the data counts as {} KiB of the {} KiB of --memory-quota-bytes, and puts are rejected",
+            bytes >> 10,
+            quota >> 10
+        )
     })
 }

@@ -26,6 +26,7 @@ use super::follow::FollowOps;
 use super::local::LocalReplica;
 use super::local::reads::read_refused;
 use super::meters::MeterOps;
+use super::old_state::{Hold, OldState};
 use super::time::left;
 use super::{ErrorCode, Permit, RequestError};
 use crate::driver::internal::InternalHandle;
@@ -88,6 +89,7 @@ pub(crate) struct MaintenanceOps {
     pub(super) meters: Arc<MeterOps>,
     pub(super) access: Arc<AccessOps>,
     pub(super) following: Arc<FollowOps>,
+    pub(super) old_state: Arc<OldState>,
     pub(super) state: Arc<Upkeep>,
 }
 
@@ -128,13 +130,16 @@ impl MaintenanceOps {
         });
         let save = replica.stale_snapshot(left(deadline)?).await.map_err(read_refused)?;
         let (cluster_id, revision) = (save.about().cluster_id, save.about().revision);
+        let hold = self
+            .old_state
+            .hold(revision, replica.store().map_or(u64::MAX >> 8, |store| store.rows_footprint()));
         let (pieces_in, pieces) = mpsc::channel(PIECES_AHEAD);
         let (end_in, end) = oneshot::channel();
         let runtime = Handle::current();
         let payer = self.meters.payer(permit);
         spawn_blocking(move || {
             // What the snapshot holds is released before its slot is free.
-            let is_whole = in_background(|| send(format, save, &runtime, &pieces_in, &turn, &payer));
+            let is_whole = in_background(|| send(format, (save, hold), &runtime, &pieces_in, &turn, &payer));
             drop(turn);
             drop(pieces_in);
             let _ = end_in.send(is_whole);
@@ -208,7 +213,7 @@ impl MaintenanceOps {
 /// Hands the file to the connection; false if that did not work out.
 fn send(
     format: WriteBackup,
-    save: Save,
+    (save, mut hold): (Save, Hold),
     runtime: &Handle,
     pieces: &mpsc::Sender<Bytes>,
     turn: &DownloadSlot,
@@ -222,6 +227,10 @@ fn send(
             tokio::select! {
                 sent = pieces.send(piece) => sent.is_ok(),
                 _ = ended.wait_for(|ended| *ended) => false,
+                () = hold.ended() => {
+                    tracing::warn!("aborted a snapshot: it keeps too much of what was deleted or overwritten since it began");
+                    false
+                }
             }
         });
         turn.took(bytes);

@@ -23,12 +23,15 @@ use super::local::LocalReplica;
 use super::watch::{Watch, WatchOps};
 use super::{ErrorCode, Permit, RequestError};
 use crate::kv::{
-    Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, Sort, SortBy, Txn,
+    Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, RowChange, Sort, SortBy, Txn,
 };
+use crate::ledger::Share;
 use crate::types::{Consistency, LeaseId, Revision, RowRevision};
 
 /// A client without a lease gets one that lives this long, in seconds, and is not renewed.
 const TTL_SECONDS: u64 = 60;
+/// What an observer takes for each candidate, besides its row.
+const CANDIDATE_BYTES: usize = 160;
 
 /// A client's place.
 #[derive(Clone)]
@@ -293,8 +296,11 @@ impl QueueOps {
         let (found, revision) = self.candidates(permit, name, 0).await?;
         let watch =
             self.watches.watch(permit, queue(name), Some(revision), self.local.step_deadline()).await?;
+        let bytes = found.iter().map(candidate_bytes).sum();
+        let memory = self.watches.charge_wait(permit.holder(), bytes)?;
         let candidates = found.into_iter().map(|row| (rank(&row), row)).collect();
-        let mut observer = ElectionObserver { watch, candidates, leaders: VecDeque::new(), latest: None };
+        let mut observer =
+            ElectionObserver { watch, candidates, bytes, memory, leaders: VecDeque::new(), latest: None };
         observer.note_leader();
         Ok(observer)
     }
@@ -304,6 +310,9 @@ impl QueueOps {
 pub(crate) struct ElectionObserver {
     watch: Watch,
     candidates: BTreeMap<(Revision, Bytes), Row>,
+    /// What they take, and what is charged for that.
+    bytes: usize,
+    memory: Share,
     /// Leaders that the client has yet to hear of.
     leaders: VecDeque<Row>,
     /// Revision of the last write by the latest of them.
@@ -330,26 +339,46 @@ impl ElectionObserver {
                     .await?);
             }
             let delivery = self.watch.next_audited(&queues.audit).await?.ok_or(QueueError::Stopped)?;
-            // Within a revision, there is no moment at which only some of its changes have happened.
-            for changes in delivery.changes.chunk_by(|a, b| a.row().mod_revision() == b.row().mod_revision())
-            {
+            let mut revisions =
+                delivery.changes.chunk_by(|a, b| a.row().mod_revision() == b.row().mod_revision());
+            // The last part of a revision may have no changes.
+            let first = revisions.next().unwrap_or_default();
+            for changes in std::iter::once(first).chain(revisions) {
                 for change in changes {
-                    match change.previous() {
-                        Some(previous) => drop(self.candidates.remove(&rank(previous))),
-                        // At the compact revision, a deletion comes without the row that it deleted.
-                        None if change.row().is_deletion() => {
-                            self.candidates.retain(|(_, key), _| key != change.row().key());
-                        }
-                        None => {}
-                    }
-                    if !change.row().is_deletion() {
-                        self.candidates.insert(rank(change.row()), change.row().clone());
-                    }
+                    self.follow(change);
                 }
-                self.note_leader();
+                // Within a revision, there is no moment at which only some of its changes have happened.
+                if !delivery.is_partial {
+                    self.note_leader();
+                }
+            }
+            self.memory.shrink_to(self.bytes);
+            if let more @ 1.. = self.bytes - self.memory.amount() {
+                self.memory.merge(queues.watches.charge_wait(self.watch.permit().holder(), more)?);
             }
         }
     }
+
+    fn follow(&mut self, change: &RowChange) {
+        let row = change.row();
+        let replaced = match change.previous() {
+            Some(previous) => Some(rank(previous)),
+            // At the compact revision, a deletion comes without the row that it deleted.
+            None if row.is_deletion() => self.candidates.keys().find(|(_, key)| key == row.key()).cloned(),
+            None => None,
+        };
+        let mut gone = replaced.and_then(|replaced| self.candidates.remove(&replaced));
+        if !row.is_deletion() {
+            self.bytes += candidate_bytes(row);
+            gone = self.candidates.insert(rank(row), row.clone()).or(gone);
+        }
+        self.bytes -= gone.as_ref().map_or(0, candidate_bytes);
+    }
+}
+
+/// The row counts too, because an observer whose client does not read keeps it after it is deleted.
+fn candidate_bytes(row: &Row) -> usize {
+    CANDIDATE_BYTES + usize::try_from(row.footprint()).unwrap_or_default()
 }
 
 /// One transaction can create several candidates.

@@ -8,6 +8,7 @@ use super::*;
 use crate::driver::MemoryReplica;
 use crate::kv::{Condition, Op, Txn};
 use crate::service::{Service, ServiceSettings, TXN_OPS_MAX};
+use crate::types;
 
 #[tokio::test]
 async fn a_watcher_that_is_cancelled_while_it_is_woken_is_not_delivered_to() {
@@ -56,24 +57,42 @@ async fn watchers_of_a_large_revision_take_turns_and_others_do_not_wait() {
         value: Some("".into()),
         lease: Some(types::LeaseId(0)),
     };
-    let keys: Vec<_> = (0..=LARGE_DELIVERY_CHANGES).map(|number| format!("many/{number}")).collect();
+    let keys: Vec<_> = (0..10_000).map(|number| format!("many/{number}")).collect();
     for chunk in keys.chunks(TXN_OPS_MAX) {
         write(chunk.iter().map(put).collect()).await;
     }
-    let [mut first, mut second, mut other] = ["many/", "many/", "other"].map(|prefix| {
+    let watch = |prefix: &str, after| {
         let stream = service.watches().stream(Permit::default()).unwrap();
-        Watch::new(stream, Keys::prefix(prefix.as_bytes()), None).unwrap()
-    });
+        Watch::new(stream, Keys::prefix(prefix.as_bytes()), after).unwrap()
+    };
+    let large = [(); 3].map(|()| watch("many/", None));
     write(vec![Op::Delete(Keys::prefix(b"many/"))]).await;
+    let deleted = large[0].stream.revision();
     write(vec![put(&"other".into())]).await;
-    drop(first.stream.published());
-    tokio::time::pause();
+    drop(large[0].stream.published());
 
+    let mut small = watch("other", Some(deleted));
     let at_once =
-        |watch: &mut Watch| Some(watch.next_changes().now_or_never()?.unwrap().unwrap().changes.len());
-    assert_eq!(at_once(&mut first), Some(keys.len()));
-    assert_eq!(at_once(&mut second), None);
-    assert_eq!(second.stream.progress(), None, "a watcher that waits has not received the revision");
-    assert_eq!(at_once(&mut other), Some(1));
-    assert_eq!(second.next_changes().await.unwrap().unwrap().changes.len(), keys.len());
+        small.next_changes().now_or_never().expect("it has no large revision, although it reads the history");
+    assert_eq!(at_once.unwrap().unwrap().changes.len(), 1);
+
+    let order = Mutex::new(Vec::new());
+    let receive = async |(number, mut watch): (usize, Watch)| {
+        let mut received = 0;
+        loop {
+            assert_eq!(watch.stream.progress(), None, "a watcher that waits has not received the revision");
+            let part = watch.next_changes().await.unwrap().unwrap();
+            order.lock().unwrap().push(number);
+            received += part.changes.len();
+            if !part.is_partial {
+                return received;
+            }
+        }
+    };
+    assert_eq!(
+        futures_util::future::join_all(large.into_iter().enumerate().map(receive)).await,
+        [keys.len(); 3]
+    );
+    let order = order.into_inner().unwrap();
+    assert!(order.len() > 3 && order.chunks(3).all(|round| round == [0, 1, 2]), "{order:?}");
 }

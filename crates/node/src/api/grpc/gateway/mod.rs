@@ -3,8 +3,9 @@
 //! A request becomes the gRPC call of its path, and the answer of that becomes JSON. The translation is that of Protocol
 //! Buffers ("`ProtoJSON` Format"), with fields named as in `proto/etcd`: numbers of 64 bits are strings, bytes are base64.
 
-mod large_range;
+mod large_list;
 mod lenient;
+mod translation;
 mod websocket;
 
 use std::collections::BTreeMap;
@@ -20,26 +21,24 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use prost::Message;
-use prost_reflect::{
-    DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
-};
+use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
+use self::translation::{MESSAGE_BYTES_MAX, to_json, too_large};
 use super::methods::METHODS;
-use super::status::DETAIL;
-use super::{Call, GrpcRoutes, MethodRoute, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX};
+use super::status::{DETAIL, after_write};
+use super::unary::decode;
+use super::{Call, GrpcRoutes, MethodRoute, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX, keys};
 use crate::api::request::body::{FREE_BYTES, Framing, held, receive};
-use crate::api::request::operation::RequestKind;
+use crate::api::request::operation::{Operation, RequestKind};
 use crate::api::request::record::trace_of;
 use crate::input;
 use crate::ledger::{Holder, Resource, Share};
-use crate::service::{Permit, RouteNeed, Service};
+use crate::service::{Permit, RequestClass, RouteNeed, Service};
 use crate::traffic::RequestTrace;
 
-/// A message takes several times its size while it becomes JSON. A larger range is translated in parts.
-const ANSWER_BYTES_MAX: usize = 32 << 20;
 /// The message and its JSON.
 const TRANSLATION_COPIES: usize = 2;
 /// A larger message becomes JSON off the I/O threads.
@@ -113,7 +112,7 @@ impl Gateway {
             authorized.admitted = Err(status);
             Default::default()
         });
-        let begun = self.begin(method, authorized, Body::from(messages)).await;
+        let begun = self.begin(method, authorized, Body::from(messages.clone())).await;
         // In etcd, a body that cannot be read is refused before there is a stream, so its error is that of a unary call.
         if method.is_server_streaming() && !is_unreadable {
             return Ok(stream_lines(begun, waiting).await.unwrap_or_else(|status| {
@@ -123,15 +122,10 @@ impl Gateway {
                 failure(&status, format!("{line}\n"))
             }));
         }
-        let mut answers = begun?;
-        if large_range::applies_to(&mut answers).await? {
-            return Ok(as_json(large_range::translate(answers)));
-        }
-        let (answer, share) =
-            answers.next().await?.ok_or_else(|| Status::internal("the call returned no response"))?;
-        // The status follows. Without it, the call would count as cancelled.
-        answers.next().await?;
-        Ok(as_json(held(answer.into(), share)))
+        // The call has succeeded. If its translation fails, a client must not take that for a refusal, and repeat a write.
+        let translated = translate_unary(begun?).await;
+        translated
+            .map_err(|failure| if has_written(route, messages) { after_write(failure) } else { failure })
     }
 
     /// Returns the requests in `body` as gRPC sends them, and the share of memory that they hold until their call begins.
@@ -139,9 +133,10 @@ impl Gateway {
         &self,
         route: &MethodRoute,
         method: &MethodDescriptor,
-        Call { terms, permit, .. }: &mut Call,
+        call: &mut Call,
         body: Body,
     ) -> Result<(Bytes, Share), Status> {
+        let Call { terms, permit, .. } = call;
         let is_open = matches!(route.operation().need, RouteNeed::Nothing | RouteNeed::Optional)
             || *permit.holder() == Holder::Strangers;
         let bytes_max = if is_open { STREAMED_BYTES_MAX } else { self.service.settings.request_bytes_max };
@@ -162,6 +157,9 @@ impl Gateway {
             requests(&received.bytes, method)?
         };
         drop(received);
+        if route.operation().kind == RequestKind::Queued {
+            return call.charge_wait(messages.len()).map(|waiting| (messages, waiting));
+        }
         // A call with one request takes its own share of the memory for requests, but may have to wait for it.
         let waiting =
             self.service.charges().hold(permit.holder(), messages.len().saturating_sub(FREE_BYTES))?;
@@ -208,6 +206,27 @@ impl Gateway {
 impl Authorized {
     fn holder(&self) -> Holder {
         self.admitted.as_ref().map_or(Holder::Strangers, |call| call.permit.holder().clone())
+    }
+}
+
+async fn translate_unary(mut answers: Answers) -> Result<Response<Body>, Status> {
+    if let Some(list) = large_list::list_of(&mut answers).await? {
+        return Ok(as_json(large_list::translate(answers, list)));
+    }
+    let (answer, share) =
+        answers.next().await?.ok_or_else(|| Status::internal("the call returned no response"))?;
+    // The status follows. Without it, the call would count as cancelled.
+    answers.next().await?;
+    Ok(as_json(held(answer.into(), share)))
+}
+
+/// Whether a call with this request changes keys. No other change has a response that is large enough to fail.
+fn has_written(route: &MethodRoute, request: Bytes) -> bool {
+    match route.operation() {
+        Operation { class: Some(RequestClass::Txn), .. } => {
+            !decode(request).and_then(|request| keys::txn(&request)).is_ok_and(|txn| txn.is_read_only())
+        }
+        Operation { class, kind, .. } => *class == Some(RequestClass::Write) || *kind == RequestKind::Queued,
     }
 }
 
@@ -303,6 +322,11 @@ impl Answers {
                     (self.translate(message).await?, self.share.take().unwrap_or_default());
                 json.shrink_to_fit();
                 share.shrink_to(json.len());
+                // What a very large one has beyond its share keeps the next from beginning.
+                let budget = self.service.budget(Resource::Translations);
+                if json.len() > budget.bound() / 2 && share.amount() > 0 {
+                    share.merge(budget.overdraw(self.permit.holder(), json.len() - share.amount()));
+                }
                 return Ok(Some((json, share)));
             }
             if !self.receive().await? {
@@ -336,14 +360,15 @@ impl Answers {
     async fn whole(&mut self) -> Result<Option<Bytes>, Status> {
         let Some([_, length @ ..]) = self.buffer.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
         let length = u32::from_be_bytes(*length) as usize;
-        if length > ANSWER_BYTES_MAX {
-            let text =
-                "the response is too large for JSON (32 MiB): request fewer keys at a time, or use gRPC";
-            tracing::warn!(bytes = length, "aborted a response: {text}");
-            return Err(Status::resource_exhausted(text));
+        if length > MESSAGE_BYTES_MAX {
+            return Err(too_large());
         }
         if length > SMALL_BYTES && self.share.is_none() {
             self.share = Some(self.share_for(length).await?);
+            // Growing by doubling would take up to three times as much.
+            self.buffer.reserve(
+                (PREFIX_BYTES + length + INLINE_BYTES_MAX).saturating_sub(self.buffer.len()).min(2 * length),
+            );
         }
         if self.buffer.len() < PREFIX_BYTES + length {
             return Ok(None);
@@ -360,13 +385,14 @@ impl Answers {
     async fn translate(&mut self, message: Bytes) -> Result<Vec<u8>, Status> {
         let kind = self.kind.clone();
         if message.len() <= INLINE_BYTES_MAX {
-            return to_json(kind, message);
+            return to_json(&kind, &message);
         }
         // It may be the result of a write or the changes of a watch, so it is not given up easily.
         let deadline = Instant::now() + TRANSLATION_TIMEOUT;
+        let bytes = TRANSLATION_COPIES * message.len();
         self.service
             .keys()
-            .run_long_read(&self.permit, deadline, move |_| Some(to_json(kind, message)))
+            .run_large_read(&self.permit, bytes, deadline, move |_| Some(to_json(&kind, &message)))
             .await?
     }
 
@@ -389,17 +415,6 @@ impl Answers {
             }
         })
     }
-}
-
-fn to_json(kind: MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> {
-    let options = SerializeOptions::new().use_proto_field_name(true);
-    let message =
-        DynamicMessage::decode(kind, message).map_err(|error| Status::internal(error.to_string()))?;
-    let mut json = Vec::new();
-    message
-        .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
-        .map_err(|error| Status::internal(error.to_string()))?;
-    Ok(json)
 }
 
 fn check(status: Option<Status>) -> Result<(), Status> {

@@ -24,9 +24,9 @@ use crate::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::etcd::etcdserverpb::watch_client::WatchClient;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{
-    CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, MemberAddRequest, MemberListRequest,
-    PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest, WatchCreateRequest, WatchProgressRequest,
-    WatchRequest, WatchResponse, request_op,
+    LeaseGrantRequest, LeaseKeepAliveRequest, MemberAddRequest, MemberListRequest, PutRequest, RangeRequest,
+    RequestOp, StatusRequest, TxnRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
+    WatchResponse, request_op,
 };
 use crate::etcd::v3electionpb::election_client::ElectionClient;
 use crate::etcd::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest};
@@ -311,7 +311,7 @@ async fn start_with_large_keys() -> (TestServer, KvClient<Channel>, RangeRequest
 }
 
 #[tokio::test]
-async fn clients_that_do_not_read_harm_nobody_and_cannot_keep_compacted_rows_without_a_bound() {
+async fn clients_that_do_not_read_harm_nobody() {
     let (server, mut kv, all) = start_with_large_keys().await;
     let mut stalled = Vec::new();
     for _ in 0..2 {
@@ -319,17 +319,10 @@ async fn clients_that_do_not_read_harm_nobody_and_cannot_keep_compacted_rows_wit
             KvClient::new(channel(&server).await).range_stream(all.clone()).await.unwrap().into_inner(),
         );
     }
-    let both_bytes = server.service.answer_memory.taken_bytes();
     assert_eq!(kv.range(all).await.unwrap().into_inner().kvs.len(), 8);
-    kv.compact(CompactionRequest { revision: 9, physical: false }).await.unwrap();
-    while server.service.answer_memory.taken_bytes() >= both_bytes {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    let mut complete = 0;
     for stream in stalled {
-        complete += usize::from(futures_util::TryStreamExt::try_collect::<Vec<_>>(stream).await.is_ok());
+        futures_util::TryStreamExt::try_collect::<Vec<_>>(stream).await.unwrap();
     }
-    assert_eq!(complete, 1, "there is memory for the rows of one");
 }
 
 #[tokio::test]

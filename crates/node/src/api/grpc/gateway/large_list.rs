@@ -1,4 +1,4 @@
-//! Translates the response to a range a few keys at a time, so that its size needs no limit.
+//! Translates the response to a range or a delete a few keys at a time, so that its size needs no limit.
 //!
 //! Any run of whole fields of a message is a message of the same kind. So each run of keys is translated as a response of
 //! its own, and the arrays are joined. The other fields follow at the end.
@@ -6,38 +6,46 @@
 use axum::body::Body;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{TryStreamExt, stream};
-use prost::decode_length_delimiter;
-use prost::encoding::{WireType, decode_key, decode_varint};
 use tonic::Status;
 
-use super::{ANSWER_BYTES_MAX, Answers, INLINE_BYTES_MAX, PREFIX_BYTES};
+use super::translation::{Field, whole_field};
+use super::{Answers, INLINE_BYTES_MAX, PREFIX_BYTES};
 use crate::api::request::body::{Framing, held};
 use crate::ledger::Share;
 
-const RANGE_RESPONSE: &str = "etcdserverpb.RangeResponse";
-/// The number of `RangeResponse.kvs`.
-const KEYS_FIELD: u32 = 2;
-/// What surrounds the keys of a response that has no other field.
-const BEFORE_KEYS: &[u8] = br#"{"kvs":["#;
+/// The field with the keys of a response.
+#[derive(Clone, Copy)]
+pub(super) struct KeyList {
+    response: &'static str,
+    field: u32,
+    /// What precedes the keys in the JSON of a response that has no other field.
+    before_keys: &'static [u8],
+}
+
+const LISTS: [KeyList; 2] = [
+    KeyList { response: "etcdserverpb.RangeResponse", field: 2, before_keys: br#"{"kvs":["# },
+    KeyList { response: "etcdserverpb.DeleteRangeResponse", field: 3, before_keys: br#"{"prev_kvs":["# },
+];
 const AFTER_KEYS: &[u8] = b"]}";
+/// A larger response would hold its memory for as long as its client takes.
+const WHOLE_BYTES_MAX: usize = 1 << 20;
 /// A run of small keys stays below the size that is translated on another thread.
 const RUN_BYTES: usize = INLINE_BYTES_MAX / 2;
 
-/// Returns whether the response is a range that is too large to be translated whole.
-pub(super) async fn applies_to(answers: &mut Answers) -> Result<bool, Status> {
-    if answers.kind.full_name() != RANGE_RESPONSE {
-        return Ok(false);
-    }
+/// Returns the response's list of keys, if it has one and is better not translated whole.
+pub(super) async fn list_of(answers: &mut Answers) -> Result<Option<KeyList>, Status> {
+    let Some(list) = LISTS.into_iter().find(|list| list.response == answers.kind.full_name()) else {
+        return Ok(None);
+    };
     while answers.buffer.len() < PREFIX_BYTES && answers.receive().await? {}
-    Ok(Framing::Grpc
-        .announced_bytes(&answers.buffer)
-        .is_some_and(|bytes| bytes - PREFIX_BYTES > ANSWER_BYTES_MAX))
+    let bytes = Framing::Grpc.announced_bytes(&answers.buffer);
+    Ok(bytes.is_some_and(|bytes| bytes - PREFIX_BYTES > WHOLE_BYTES_MAX).then_some(list))
 }
 
 /// An error can only break the connection, because the status has been sent.
-pub(super) fn translate(mut answers: Answers) -> Body {
+pub(super) fn translate(mut answers: Answers, list: KeyList) -> Body {
     answers.buffer.advance(PREFIX_BYTES);
-    let range = LargeRange { answers, other_fields: BytesMut::new(), has_begun: false };
+    let range = LargeList { answers, list, other_fields: BytesMut::new(), has_begun: false };
     let parts = stream::try_unfold(Some(range), |range| async move {
         let Some(mut range) = range else { return Ok::<_, Status>(None) };
         Ok(Some(match range.next_keys().await? {
@@ -52,19 +60,20 @@ pub(super) fn translate(mut answers: Answers) -> Body {
     Body::from_stream(parts.map_ok(Body::into_data_stream).try_flatten())
 }
 
-struct LargeRange {
+struct LargeList {
     answers: Answers,
+    list: KeyList,
     other_fields: BytesMut,
     has_begun: bool,
 }
 
-impl LargeRange {
+impl LargeList {
     /// Returns the JSON of the next run of keys, or `None` after the last one.
     async fn next_keys(&mut self) -> Result<Option<(Bytes, Share)>, Status> {
         let mut run = BytesMut::new();
         while run.len() < RUN_BYTES {
-            if let Some(Field { number, bytes }) = whole_field(&self.answers.buffer) {
-                let target = if number == KEYS_FIELD { &mut run } else { &mut self.other_fields };
+            if let Some(Field { number, bytes, .. }) = whole_field(&self.answers.buffer) {
+                let target = if number == self.list.field { &mut run } else { &mut self.other_fields };
                 target.extend_from_slice(&self.answers.buffer.split_to(bytes));
             } else if !self.answers.receive().await? {
                 break;
@@ -75,8 +84,8 @@ impl LargeRange {
         }
         let share = self.answers.share_for(run.len()).await?;
         let json = self.answers.translate(run.freeze()).await?;
-        let keys = json.strip_prefix(BEFORE_KEYS).and_then(|json| json.strip_suffix(AFTER_KEYS));
-        let before = if std::mem::replace(&mut self.has_begun, true) { b"," } else { BEFORE_KEYS };
+        let keys = json.strip_prefix(self.list.before_keys).and_then(|json| json.strip_suffix(AFTER_KEYS));
+        let before = if std::mem::replace(&mut self.has_begun, true) { b"," } else { self.list.before_keys };
         Ok(Some(([before, keys.ok_or_else(malformed)?].concat().into(), share)))
     }
 
@@ -89,24 +98,5 @@ impl LargeRange {
 }
 
 fn malformed() -> Status {
-    Status::internal("the response to a range is malformed")
-}
-
-struct Field {
-    number: u32,
-    /// With its tag and length.
-    bytes: usize,
-}
-
-/// Returns the first field, if all of it is there. Those of a range are messages or numbers.
-fn whole_field(message: &[u8]) -> Option<Field> {
-    let mut rest = message;
-    let (number, kind) = decode_key(&mut rest).ok()?;
-    if kind == WireType::LengthDelimited {
-        let length = decode_length_delimiter(&mut rest).ok()?;
-        rest = rest.get(length..)?;
-    } else {
-        decode_varint(&mut rest).ok()?;
-    }
-    Some(Field { number, bytes: message.len() - rest.len() })
+    Status::internal("a response with a list of keys is malformed")
 }
