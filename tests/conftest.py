@@ -27,8 +27,9 @@ def pytest_addoption(parser):
     add("--cases", metavar="NAME,…", help="whole names, or patterns such as 'file/state/*'; each must match a case")
     add("--patience", type=positive, metavar="SECONDS", help="faults: the limit of each wait")
     add("--previous", type=release, metavar="PROGRAM",
-        help="lifecycle: the release on which every third seed begins; sickness: one without vitals, for mixed_versions")
-    add("--other", type=release, metavar="PROGRAM", help="sickness: test this release; KUBERAFT only starts its nodes")
+        help="lifecycle: the release on which every third seed begins; sickness: one without vitals, for mixed_versions; "
+             "memory: 0.1.4, for its crash loops")
+    add("--other", type=release, metavar="PROGRAM", help="sickness, memory: test this release; KUBERAFT only starts it")
     add("--worker-threads", type=positive, metavar="N", help="sickness: the members' I/O threads, as on a larger machine")
     add("--stride", type=positive, default=1, metavar="N", help="damage: in killed/*, try only every Nth flush")
     add("--loads", default="*", metavar="PATTERN,…", help="tenants: the loads of all_loads_at_once, as RESOURCE[/LOAD]")

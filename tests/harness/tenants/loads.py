@@ -19,6 +19,7 @@ JSON_STREAMING = (GATEWAY, WEBSOCKET)
 STREAMING = (GRPC, *JSON_STREAMING)
 ANONYMOUS = "anonymous"
 KEY, SMALL_KEY, LARGE, ROWS = (f"{GREEDY}/{name}" for name in ("key", "small", "large/", "rows/"))
+LONG_KEY = KEY.ljust(4 * KIB, "k")
 
 
 class Load(NamedTuple):
@@ -87,8 +88,11 @@ def put_rows(node: Node) -> None:
         node.call(HTTP1.api.put_all([f"{ROWS}{batch}-{number}" for number in range(128)]), GREEDY_ROOT)
 
 
-def replace_large(node: Node) -> None:
-    node.compact(put_large(node))
+def overwrite_long_keys(node: Node) -> None:
+    """Makes several times as much history as a small memory quota keeps."""
+    keys = [LONG_KEY, *(f"{LONG_KEY[:-3]}{number:03}" for number in range(99))]
+    for _ in range(80):
+        node.call(HTTP1.api.put_all(keys), GREEDY_ROOT)
 
 
 def unfinished(crowd: Crowd, request: Request, sent: int) -> Request:
@@ -168,9 +172,9 @@ async def unread_backups(crowd: Crowd) -> None:
     await crowd.hold(8, crowd.api.snapshot())
 
 
-@load("compacted_rows", (GRPC,), prepare=put_large, trigger=replace_large)
-async def unread_ranges(crowd: Crowd) -> None:
-    await crowd.hold(2 * crowd.budgets.answer // MIB, crowd.api.get_prefix(LARGE))
+@load("compacted_rows", HTTP, trigger=overwrite_long_keys)
+async def unread_history(crowd: Crowd) -> None:
+    await crowd.hold(4, crowd.api.watch(LONG_KEY))
 
 
 @load("translations", (GATEWAY, GATEWAY_H2C), stalls_above=0.5, prepare=put_large)

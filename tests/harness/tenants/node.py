@@ -16,7 +16,7 @@ from ..cluster import Dev
 from ..net import free_ports
 from ..process import memory_bytes
 from .audit import AuditReader
-from .protocols import HTTP1, bearer, post
+from .protocols import HTTP1, bearer
 from .wire import HOST, Refused, Request
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -88,9 +88,6 @@ class Node:
     def put(self, key: str, size: int) -> int:
         return HTTP1.api.revision(self.call(HTTP1.api.put(key, os.urandom(size)), GREEDY_ROOT))
 
-    def compact(self, revision: int) -> None:
-        self.call(post("/v1/compact", {"revision": revision}), GREEDY_ROOT)
-
     def limits(self) -> dict[str, Counter[str]]:
         """The `used`, `max`, `capacity` and `refusals_total` of each resource."""
         text = self.call(Request("GET", "/metrics", {}), port=self.ops_port).decode()
@@ -116,6 +113,8 @@ def running(program: Path, budgets: Budgets, resources: set[str], parent: str | 
                  f"--quota-bytes={budgets.quota}", "--auth-token-ttl=1h", *(f"--etcd-addr={HOST}:{port}" for port in etcd_ports)]
         if resources == {"disk_reads"}:
             flags.append("--value-memory=0")
+        if resources == {"compacted_rows"}:
+            flags.append("--memory-quota-bytes=8MiB")
         if "password_checks" not in resources:
             flags.append("--bcrypt-cost=4")
         audit = None

@@ -188,7 +188,8 @@ def test_million_keys(test):
     below 60 % of the chart's limit."""
     cluster = test.cluster
     cluster.purge()
-    cluster.install()
+    # The keys count as 382 MB, because each pays for its deletion too.
+    cluster.install("--set=memoryQuotaBytes=416MiB")
     cluster.settle(3)
     limit, before = memory_limit(cluster), cluster.starts()
     # A mixed load writes all keys first.
