@@ -6,7 +6,7 @@ ARG RUNTIME_IMAGE
 
 # The defaults are stages, because Dependabot reads only FROM lines. A stage that is not used is not pulled.
 # The program is linked against an older glibc than the image has, so that it also runs on a RUNTIME_IMAGE of Debian 12.
-FROM --platform=${BUILDPLATFORM} docker.io/library/rust:1.95.0-slim-bookworm AS default-rust
+FROM --platform=${BUILDPLATFORM} docker.io/library/rust:1.100.0-slim-bookworm AS default-rust
 FROM gcr.io/distroless/cc-debian13:nonroot AS default-runtime
 
 # The compiler runs on the builder's own processor. For another one, it cross-compiles.

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 /// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
-#[must_use]
 #[cfg_attr(clippy, expect(deprecated))]
 pub fn run() -> ExitCode {
     super::internal::main(crate::server::OWN_ARENA.get().copied())

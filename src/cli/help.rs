@@ -35,7 +35,7 @@ pub(super) fn grouped(command: Command) -> Command {
         let _ = writeln!(list, "{heading}{title}:{heading:#}");
         for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
             let names = subcommand.get_name_and_visible_aliases().join(", ");
-            let about = subcommand.get_about().map(ToString::to_string).unwrap_or_default();
+            let about = subcommand.get_about().map_or_default(ToString::to_string);
             let _ = writeln!(list, "  {literal}{names:<16}{literal:#} {about}");
         }
         list.push('\n');

@@ -81,7 +81,7 @@ fn suggest_command(error: &mut clap::Error, tried: &str, arguments: &[OsString])
 }
 
 fn suggest_flag(error: &mut clap::Error, unknown: &str, arguments: &[OsString]) {
-    let tips = error.get(ContextKind::Suggested).map(ToString::to_string).unwrap_or_default();
+    let tips = error.get(ContextKind::Suggested).map_or_default(ToString::to_string);
     let is_whole_word = arguments.iter().any(|word| word == unknown);
     if let Some((_, tip)) = ETCDCTL_FLAGS.iter().find(|(flags, _)| flags.contains(&unknown)) {
         error.remove(ContextKind::SuggestedArg);

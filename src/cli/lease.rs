@@ -162,8 +162,8 @@ fn show_listed(lease: &ListedLease, format: Format) -> Result<(), CliError> {
     if format == Format::Json {
         return print::json(lease);
     }
-    let user = lease.user.as_ref().map(|user| format!(" {}", shown_name(user))).unwrap_or_default();
-    let left = lease.remaining_seconds.map(|left| format!(", left: {left} s")).unwrap_or_default();
+    let user = lease.user.as_ref().map_or_default(|user| format!(" {}", shown_name(user)));
+    let left = lease.remaining_seconds.map_or_default(|left| format!(", left: {left} s"));
     // It comes last, because scripts count the columns before it.
     let usage = lease.keys.map(|keys| format!(" (keys: {keys}{left})"));
     print::text(&format!(

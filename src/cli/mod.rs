@@ -335,7 +335,6 @@ pub mod internal {
     /// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
     ///
     /// A node calls `own_arena` to move a thread to another arena of the allocator, which only the binary links.
-    #[must_use]
     pub fn main(own_arena: Option<fn()>) -> ExitCode {
         if watchdog::is_this_process() {
             return watchdog::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);

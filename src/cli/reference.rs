@@ -39,7 +39,7 @@ fn row(argument: &Arg) -> String {
     let short = argument.get_short().map(|short| format!("-{short},"));
     let name: Vec<String> =
         [short, argument.get_long().map(|long| format!("--{long}")), value].into_iter().flatten().collect();
-    let help = argument.get_long_help().or(argument.get_help()).map(ToString::to_string).unwrap_or_default();
+    let help = argument.get_long_help().or(argument.get_help()).map_or_default(ToString::to_string);
     let mut help = help.replace(".\n\n", "\n\n").replace("\n\n", ". ");
     let defaults = argument.get_default_values().iter().filter(|value| takes_value && !value.is_empty());
     for default in defaults {
@@ -71,7 +71,7 @@ fn section(command: &Command, path: &str, common: &[String], page: &mut String) 
 }
 
 fn describe(command: &Command, path: &str, common: &[String], page: &mut String) {
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = command.get_about().map_or_default(ToString::to_string);
     write!(page, "\n### {path}\n\n{}.", cell(&about)).unwrap();
     for alias in command.get_visible_aliases() {
         write!(page, " Alias: `{alias}`.").unwrap();

@@ -55,7 +55,7 @@ pub(super) fn run(args: &ScenarioFlags) -> Result<(), CliError> {
             list().trim_end()
         )));
     };
-    let story = scenario.tell_planted(args.seed, args.plant.map(Planted::new).unwrap_or_default());
+    let story = scenario.tell_planted(args.seed, args.plant.map_or_default(Planted::new));
     let printed = match args.output {
         Format::Text => print::text(&told(&story)),
         Format::Json => print::json(&story),
@@ -67,7 +67,7 @@ pub(super) fn run(args: &ScenarioFlags) -> Result<(), CliError> {
 }
 
 fn heading(story: &Story) -> String {
-    let planted = story.planted.map(|bug| format!(", with {bug} planted")).unwrap_or_default();
+    let planted = story.planted.map_or_default(|bug| format!(", with {bug} planted"));
     format!("{}, seed {}{planted}", story.scenario, story.seed)
 }
 

@@ -160,7 +160,7 @@ impl Reporter {
             "cluster_id": cluster_id,
             "archive_id": self.archive_id,
             "stored_index": self.stored,
-            "last_index": window.map(|window| window.last_index).unwrap_or_default(),
+            "last_index": window.map_or_default(|window| window.last_index),
             "base_time_ms": window.filter(|_| is_current).map(|window| window.base_taken.unix_ms()),
             "interval_ms": u64::try_from(self.settings.schedule.interval.as_millis()).unwrap_or(u64::MAX),
         });

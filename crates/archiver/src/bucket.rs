@@ -281,7 +281,7 @@ pub(crate) fn reason(error: &object_store::Error) -> String {
         let part = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once("</")?.0.to_owned());
         Some(format!("{} ({})", part("Message")?, part("Code")?))
     };
-    let innermost = || causes.last().map(ToString::to_string).unwrap_or_default();
+    let innermost = || causes.last().map_or_default(ToString::to_string);
     causes.iter().find_map(told).unwrap_or_else(innermost)
 }
 

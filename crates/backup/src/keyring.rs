@@ -176,9 +176,7 @@ impl Sealer {
     #[must_use]
     #[allow(clippy::missing_panics_doc, reason = "it writes to memory")]
     pub fn finish(self) -> Vec<u8> {
-        self.0
-            .map(|(writer, _)| writer.finish().expect("memory takes every write").take())
-            .unwrap_or_default()
+        self.0.map_or_default(|(writer, _)| writer.finish().expect("memory takes every write").take())
     }
 }
 

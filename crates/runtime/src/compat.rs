@@ -126,7 +126,6 @@ impl Handle {
 
 impl Peers {
     /// What another member says of itself from now on. The stream ends with the reason why nothing more comes.
-    #[must_use]
     pub fn reports(&self, of: NodeId) -> BoxStream<'static, Result<String, String>> {
         member_reports(self, of).map_err(|silence| silence.why).boxed()
     }

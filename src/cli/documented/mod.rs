@@ -47,7 +47,7 @@ impl LineParser {
             Err(CliError::Flags(error)) => error,
             Err(other) => return Err(other),
         };
-        let detail = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+        let detail = |kind| error.get(kind).map_or_default(ToString::to_string);
         let value = detail(ContextKind::InvalidValue);
         let is_accepted = match error.kind() {
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => true,

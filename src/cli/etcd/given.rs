@@ -168,7 +168,7 @@ impl GivenFlags {
                     )));
                 }
                 let nearest = input::nearest(&name, FLAGS.iter().map(|flag| flag.name));
-                let hint = nearest.map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default();
+                let hint = nearest.map_or_default(|nearest| format!("; did you mean `{nearest}`?"));
                 notices.warnings.push(format!("{} is unknown and has no effect{hint}", given.origin));
                 continue;
             };

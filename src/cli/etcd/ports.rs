@@ -77,7 +77,7 @@ impl Url {
         match (&self.0.place, self.dialled()) {
             (ListenPlace::Unix(path), _) => format!("unix{tls}://{}", path.display()),
             (_, address) => {
-                format!("http{tls}://{}", address.map(|address| address.to_string()).unwrap_or_default())
+                format!("http{tls}://{}", address.map_or_default(|address| address.to_string()))
             }
         }
     }

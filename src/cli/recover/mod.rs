@@ -167,7 +167,7 @@ fn recover(args: &Recover, marker: &mut Option<Marker>) -> Result<(), CliError> 
     let recovery = look(args)?;
     args.place.check_name(&recovery.name)?;
     let latch = args.place.latch();
-    let plan = describe(&recovery) + &latch.as_ref().map(LatchBefore::plan).unwrap_or_default();
+    let plan = describe(&recovery) + &latch.as_ref().map_or_default(LatchBefore::plan);
     match args.answer.output {
         Format::Text => print::text(&plan)?,
         // Nobody can agree to what is not seen.
@@ -186,7 +186,7 @@ fn recover(args: &Recover, marker: &mut Option<Marker>) -> Result<(), CliError> 
 
 /// Looks at the directory, and who else is there.
 fn look(args: &Recover) -> Result<Recovery, CliError> {
-    let peers = args.initial_cluster.as_ref().map(InitialCluster::peers).unwrap_or_default();
+    let peers = args.initial_cluster.as_ref().map_or_default(InitialCluster::peers);
     let listed = peers
         .iter()
         .map(|peer| InitialMember { name: peer.name.to_string(), address: peer.address.to_string() });

@@ -316,7 +316,7 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
     let Some((plan, failure)) = found else { return failed.map_or(Ok(()), Err) };
     Err(CliError::Failed(match args.mode() {
         Some("kubernetes") => {
-            let clients = plan.clients.map(|clients| format!(" --clients {clients}")).unwrap_or_default();
+            let clients = plan.clients.map_or_default(|clients| format!(" --clients {clients}"));
             format!(
                 "{}\nreplay: kuberaft sim --replay {}{clients} --kubernetes",
                 failure_text(plan.seed, &failure),

@@ -83,7 +83,7 @@ fn none_planted(args: &Sim, sound: &[Hunt]) -> String {
 }
 
 fn page(args: &Sim, rows: &str, verdict: &str) -> String {
-    let nodes = args.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+    let nodes = args.nodes.map_or_default(|nodes| format!(" --nodes {nodes}"));
     let options = format!("{nodes}{}", command_options(&args.plan(args.seeds.0)));
     let first = args.seeds.0;
     let starts: Vec<String> = starts(args).map(|start| start.to_string()).collect();

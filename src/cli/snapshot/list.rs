@@ -100,7 +100,7 @@ impl Listed {
                 utc(end.unix_ms)
             );
         }
-        text + &self.error.as_ref().map(|error| format!("  {error}\n")).unwrap_or_default()
+        text + &self.error.as_ref().map_or_default(|error| format!("  {error}\n"))
     }
 }
 

@@ -78,8 +78,7 @@ pub(super) async fn answer(shared: &Arc<Shared>, request: Request<Incoming>) -> 
     let method = request.method().clone();
     let is_apply =
         request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/apply-patch+yaml");
-    let body =
-        request.into_body().collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+    let body = request.into_body().collect().await.map_or_default(http_body_util::Collected::to_bytes);
     let done = act(shared, &target, &method, is_apply, &body);
     if is_silent {
         return std::future::pending().await;

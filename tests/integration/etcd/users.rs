@@ -42,8 +42,7 @@ impl Gateway {
     fn open(&self, user: &str, path: &str, request: &Value) -> BufReader<TcpStream> {
         let (mut stream, body) = (TcpStream::connect(&self.address).unwrap(), request.to_string());
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let token =
-            self.tokens.get(user).map(|token| format!("Authorization: {token}\r\n")).unwrap_or_default();
+        let token = self.tokens.get(user).map_or_default(|token| format!("Authorization: {token}\r\n"));
         let head =
             format!("POST /v3/{path} HTTP/1.0\r\nHost: 127.0.0.1\r\n{token}Content-Length: {}", body.len());
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();

@@ -65,7 +65,7 @@ fn shown(change: &ChangeEntry) -> String {
     match change {
         ChangeEntry::Put(entry) => {
             let text = |text: &Text| String::from_utf8(text.0.to_vec()).unwrap();
-            format!("{}={}", text(&entry.key), entry.value.as_ref().map(text).unwrap_or_default())
+            format!("{}={}", text(&entry.key), entry.value.as_ref().map_or_default(text))
         }
         ChangeEntry::Delete { key, .. } => panic!("{key:?} was never deleted"),
     }

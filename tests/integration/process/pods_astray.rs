@@ -98,8 +98,8 @@ fn a_volume_that_started_while_the_latch_was_unknown_is_refused_next_to_a_majori
         fs::remove_dir_all(pods.cluster.nodes[at].data()).unwrap();
     }
     pods.server.put("statefulsets", stateful_set(2));
-    for at in 0..2 {
-        pods.cluster.nodes[at].start();
+    for node in &mut pods.cluster.nodes[..2] {
+        node.start();
     }
     pods.cluster.ready();
     assert_ne!(pods.latched(), foreign);

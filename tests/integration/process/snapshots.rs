@@ -135,7 +135,7 @@ fn receivers_and_senders_of_a_snapshot_are_killed_and_it_arrives_all_the_same() 
         cluster.nodes[away].start();
         let node = &cluster.nodes[away];
         until("something of a snapshot was received", || {
-            let bytes = node.status().map(|_| count(node, BYTES_RECEIVED)).unwrap_or_default();
+            let bytes = node.status().map_or_default(|_| count(node, BYTES_RECEIVED));
             Some(()).filter(|()| bytes > 0)
         });
         within += u64::from(count(node, RECEIVED) == 0);

@@ -46,8 +46,7 @@ impl Http {
         (value, consistency): (&[u8], Consistency),
     ) -> Self {
         let at = at % endpoints.len();
-        let authorization =
-            authorization.map(|value| format!("authorization: {value}\r\n")).unwrap_or_default();
+        let authorization = authorization.map_or_default(|value| format!("authorization: {value}\r\n"));
         let fields = format!("host: {}\r\n{authorization}", endpoints[at].address);
         let put = RequestTemplate::new("", |target| {
             let head = format!("PUT {target} HTTP/1.1\r\n{fields}content-length: {}\r\n\r\n", value.len());

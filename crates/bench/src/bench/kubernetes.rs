@@ -180,7 +180,7 @@ impl Controllers {
                 error.map(|error| tally.borrow_mut().on_failed(&error.code)).is_some()
             };
             let mut compacted = 0;
-            for round in 1_u32.. {
+            for round in 1..=u32::MAX {
                 let (begin, earlier) = (Instant::now(), self.listed.get());
                 if !failed(timeout(self.timeout, self.list()).await) && begin >= measured_from {
                     tally.borrow_mut().on_done(

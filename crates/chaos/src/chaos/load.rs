@@ -256,7 +256,7 @@ fn summarize(
     let contradiction = pulses.iter().find_map(|pulse| pulse.contradiction.clone());
     let mut pulses = pulses.into_iter();
     // There is one over all members, and it is the first.
-    let (gap, mut tally) = pulses.next().map(|pulse| (pulse.gap, pulse.tally)).unwrap_or_default();
+    let (gap, mut tally) = pulses.next().map_or_default(|pulse| (pulse.gap, pulse.tally));
     tally.merge(registers.tally);
     let (by_service, service) = pulses.next().map(|pulse| (pulse.gap.length, pulse.tally)).unzip();
     let objection =
@@ -270,7 +270,7 @@ fn summarize(
         unknown: tally.unknown.values().sum(),
         unknown_requests: tally.unknown,
         failed_requests: tally.failed,
-        failed_requests_by_service: service.map(FailureTally::all).unwrap_or_default(),
+        failed_requests_by_service: service.map_or_default(FailureTally::all),
         acknowledged_writes: registers.acknowledged + written,
         lost_writes: read.lost,
         lost_keys: read.lost_keys,

@@ -221,7 +221,7 @@ impl Register {
 
 /// Takes one from what is left; false if nothing is.
 fn take_one(budget: &AtomicUsize) -> bool {
-    budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    budget.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
 }
 
 /// Reads each register once more, so that the last writes are seen by somebody.

@@ -154,7 +154,7 @@ impl Rounds<'_> {
             Some(last) => problems.extend(last.problems()),
             None => problems.push("the writes were not read back at the end".to_owned()),
         }
-        let guarantees = apps.map(|apps| apps.reports()).unwrap_or_default();
+        let guarantees = apps.map_or_default(|apps| apps.reports());
         for GuaranteeReport { name, violations, .. } in &guarantees {
             problems.extend(violations.iter().map(|violation| format!("{name}: {violation}")));
         }

@@ -38,7 +38,7 @@ impl Link {
     pub(super) async fn keep_token_in_use(&self) -> Infallible {
         let Some(credentials) = self.settings.credentials.as_ref().filter(|it| it.login_token().is_some())
         else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         let first = || TokenTurn {
             due: Instant::now() + INTERVAL_MIN,

@@ -89,7 +89,7 @@ impl Store {
 
     /// Also returns whether the member has told the lease.
     async fn get_at(&self, key: &Bytes, at: Option<Revision>) -> Result<Option<(Entry, bool)>, Error> {
-        let at = at.map(|revision| revision.to_string()).unwrap_or_default();
+        let at = at.map_or_default(|revision| revision.to_string());
         let build = |timeout| {
             let parameters = [("revision", &*at), ("timeout", &timeout_parameter(Some(timeout)))];
             request(Method::GET, target(key, &parameters), Bytes::new())

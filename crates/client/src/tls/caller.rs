@@ -81,14 +81,12 @@ impl CallerCertificate {
     /// Returns its DNS names.
     #[must_use]
     pub fn dns_names(&self) -> Vec<String> {
-        parse_x509_certificate(&self.leaf)
-            .map(|(_, parsed)| certificates::dns_names(&parsed))
-            .unwrap_or_default()
+        parse_x509_certificate(&self.leaf).map_or_default(|(_, parsed)| certificates::dns_names(&parsed))
     }
 
     /// Returns its subject, for the log.
     #[must_use]
     pub fn subject(&self) -> String {
-        parse_x509_certificate(&self.leaf).map(|(_, parsed)| parsed.subject().to_string()).unwrap_or_default()
+        parse_x509_certificate(&self.leaf).map_or_default(|(_, parsed)| parsed.subject().to_string())
     }
 }

@@ -391,8 +391,7 @@ impl HealthMonitor {
         let is_stale = input.is_stateless || unserved_for.is_some_and(|time| time >= stale_after);
         let fitness = if serves { Fitness::of(stall) } else { Fitness::Behind };
         let is_fitter = |theirs: &&Vitals| {
-            let other =
-                Some(Fitness::of(theirs.ailment)).filter(|_| !theirs.is_leaving && !theirs.is_stateless);
+            let other = (!theirs.is_leaving && !theirs.is_stateless).then(|| Fitness::of(theirs.ailment));
             Sacrifice::Clients { own: fitness, other }.is_allowed(self.planted)
         };
         let mut serving = others.clone().filter(is_fitter).filter(is_steady);

@@ -92,7 +92,7 @@ impl RowChange {
 
     /// The rows that nobody needs once the change is forgotten: what the key held before, and a deletion.
     pub(super) fn sum(&self) -> RowSum {
-        let mut sum = self.previous().map(RowSum::of).unwrap_or_default();
+        let mut sum = self.previous().map_or_default(RowSum::of);
         if self.row.is_deletion() {
             sum += RowSum::of(&self.row);
         }

@@ -180,7 +180,7 @@ impl OutcomeTables {
 }
 
 struct Evictions {
-    indexes: SmallVec<[LogIndex; 2]>,
+    indexes: SmallVec<LogIndex, 2>,
     /// False if outcomes stay for the sake of a floor, and the user goes beyond its share.
     makes_room: bool,
 }

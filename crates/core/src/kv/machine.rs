@@ -510,7 +510,7 @@ impl Bounds<'_> {
 #[derive(Default)]
 struct TxnPlan {
     /// Of it and of each transaction in it that will be carried out, in that order: see [`TxnResult::unmet`].
-    unmet: SmallVec<[Option<Revision>; 1]>,
+    unmet: SmallVec<Option<Revision>, 1>,
     /// Changes of keys, at most.
     changes: u64,
     puts: u64,

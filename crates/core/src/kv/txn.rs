@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::{Keys, RangeRequest, RangeResult, RevisionError, Row};
 use crate::types::{Condition, FeatureLevel, IdempotencyKey, LeaseId, LogIndex, Revision, Term};
@@ -73,7 +73,7 @@ pub enum Action {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
     /// They are evaluated on the state before the transaction.
-    pub compares: SmallVec<[Compare; 1]>,
+    pub compares: SmallVec<Compare, 1>,
     /// What to do if all compares hold.
     pub success: Ops,
     /// What to do otherwise.
@@ -81,7 +81,7 @@ pub struct Txn {
 }
 
 /// Operations in the order in which they are carried out. A single one takes no allocation.
-pub type Ops = SmallVec<[Op; 1]>;
+pub type Ops = SmallVec<Op, 1>;
 
 /// An operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -168,7 +168,7 @@ pub struct TxnResult {
     /// compare; 0 if the key is not there.
     pub unmet: Option<Revision>,
     /// One for each operation of the branch that was carried out.
-    pub results: SmallVec<[OpResult; 1]>,
+    pub results: SmallVec<OpResult, 1>,
 }
 
 /// What an operation did.
@@ -277,7 +277,7 @@ impl Txn {
     pub fn put(key: Bytes, value: Bytes, condition: Condition) -> Self {
         let compares = compares(&key, condition);
         let put = Op::Put { key, value: Some(value), lease: Some(LeaseId(0)) };
-        Self { compares, success: smallvec![put], failure: Ops::new() }
+        Self { compares, success: [put].into(), failure: Ops::new() }
     }
 
     /// Attaches the keys that it sets to a lease.
@@ -295,7 +295,7 @@ impl Txn {
     #[must_use]
     pub fn delete(key: Bytes, condition: Condition) -> Self {
         let compares = compares(&key, condition);
-        Self { compares, success: smallvec![Op::Delete(Keys::One(key))], failure: Ops::new() }
+        Self { compares, success: [Op::Delete(Keys::One(key))].into(), failure: Ops::new() }
     }
 }
 
@@ -357,20 +357,21 @@ impl<A: Into<Action>> From<A> for Command {
     }
 }
 
-fn compares(key: &Bytes, condition: Condition) -> SmallVec<[Compare; 1]> {
+fn compares(key: &Bytes, condition: Condition) -> SmallVec<Compare, 1> {
     let compare = |relation, target| Compare { keys: Keys::One(key.clone()), relation, target };
     match condition {
         Condition::Always => SmallVec::new(),
-        Condition::Absent => smallvec![compare(Relation::Equal, CompareTarget::Version(0))],
-        Condition::Present => smallvec![compare(Relation::NotEqual, CompareTarget::Version(0))],
+        Condition::Absent => [compare(Relation::Equal, CompareTarget::Version(0))].into(),
+        Condition::Present => [compare(Relation::NotEqual, CompareTarget::Version(0))].into(),
         // No client has seen a key at revision 0, so this never holds. The second compare alone would hold of a key that
         // is not there.
-        Condition::ModRevision(Revision(0)) => smallvec![
+        Condition::ModRevision(Revision(0)) => [
             compare(Relation::NotEqual, CompareTarget::Version(0)),
             compare(Relation::Equal, CompareTarget::ModRevision(Revision(0))),
-        ],
+        ]
+        .into(),
         Condition::ModRevision(revision) => {
-            smallvec![compare(Relation::Equal, CompareTarget::ModRevision(revision))]
+            [compare(Relation::Equal, CompareTarget::ModRevision(revision))].into()
         }
     }
 }

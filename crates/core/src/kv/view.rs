@@ -50,14 +50,14 @@ pub struct View {
 /// By key; counts the keys that are there.
 impl Keyed for Row {
     type Key = [u8];
-    type OwnedKey = SmallVec<[u8; 23]>;
+    type OwnedKey = SmallVec<u8, 23>;
     type Sum = usize;
 
     fn key(&self) -> &[u8] {
         self.key()
     }
 
-    fn owned_key(&self) -> SmallVec<[u8; 23]> {
+    fn owned_key(&self) -> SmallVec<u8, 23> {
         self.key().into()
     }
 

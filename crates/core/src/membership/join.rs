@@ -60,8 +60,7 @@ impl Admission<'_> {
         if names.contains(&new.name) || is_member(&new.name) {
             return None;
         }
-        let address =
-            new.peer_addr.as_ref().map(|address| format!(" --peer-addr {address}")).unwrap_or_default();
+        let address = new.peer_addr.as_ref().map_or_default(|address| format!(" --peer-addr {address}"));
         let why = format!(
             "the name {:?} is not in the member list, and this cluster admits only listed names (--admit \
              names): add the node with `kuberaft member add {} --id {}{address}`, or start the members with \

@@ -13,7 +13,7 @@ pub struct WitnessedTime {
 impl WitnessedTime {
     /// Returns the time on this clock. Call it several times a second.
     pub fn advance(&mut self, now: Instant) -> Instant {
-        let passed = self.looked_at.replace(now).map(|before| now.since(before)).unwrap_or_default();
+        let passed = self.looked_at.replace(now).map_or_default(|before| now.since(before));
         self.witnessed = self.witnessed.after(passed.min(WITNESSED_STEP_MAX));
         self.witnessed
     }

@@ -37,7 +37,7 @@ impl TokenSigner {
             [&self.key()[..], &login.revision.to_le_bytes(), &expires.to_le_bytes(), name.as_bytes()]
                 .concat();
         let signature = self.0.sign(&message(cluster, login.id, &payload));
-        let id = login.id.map(|id| format!(".{}", encode(id.0.to_le_bytes()))).unwrap_or_default();
+        let id = login.id.map_or_default(|id| format!(".{}", encode(id.0.to_le_bytes())));
         format!("{START}{}{id}.{}", encode(&payload), encode(signature))
     }
 }

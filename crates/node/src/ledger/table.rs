@@ -326,7 +326,7 @@ impl LimitRow {
                 "this node has reached its limit of {noun} ({name}): {held} of {limit} are held by {holder}{rest}"
             );
         }
-        let flag = bound.flag().map(|flag| format!(", {flag}")).unwrap_or_default();
+        let flag = bound.flag().map_or_default(|flag| format!(", {flag}"));
         format!("{noun} is exhausted ({name}{flag}): {held} of {limit} bytes are held by {holder}{rest}")
     }
 }

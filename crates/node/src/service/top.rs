@@ -38,7 +38,6 @@ impl TopOps {
     }
 
     /// Returns the last minute of this member.
-    #[must_use]
     pub fn own_traffic(self: Arc<Self>) -> BoxFuture<'static, TopReport> {
         Box::pin(async move {
             // One at a time, but not on a thread for long reads: those are all taken just when somebody needs this.

@@ -128,7 +128,7 @@ pub(crate) struct WatchOps {
 impl WatchOps {
     /// Counts the open watchers by client and keys.
     pub(super) fn census(&self) -> TrafficTables {
-        self.state.get().map(|watchers| watchers.census()).unwrap_or_default()
+        self.state.get().map_or_default(|watchers| watchers.census())
     }
 
     /// A stream without watchers yet. Each delivery checks `permit` again.

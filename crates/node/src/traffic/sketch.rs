@@ -129,7 +129,7 @@ mod tests {
             let rows: BTreeMap<_, _> = table.rows.iter().map(|row| (row.name, row)).collect();
             for (name, counts) in exact {
                 assert!(rows.get(&name).is_none_or(|row| row.estimated || row.counts == counts));
-                let found = rows.get(&name).map(|row| row.counts).unwrap_or_default().to_array();
+                let found = rows.get(&name).map_or_default(|row| row.counts).to_array();
                 for ((real, found), total) in
                     counts.to_array().into_iter().zip(found).zip(table.total.to_array())
                 {

@@ -45,7 +45,7 @@ const STAGE_NAMES: [&str; 7] = ["admission", "upload", "read_index", "commit", "
 pub(crate) struct ClientName {
     user: Option<Arc<str>>,
     address: Option<IpAddr>,
-    agent: SmallVec<[u8; 24]>,
+    agent: SmallVec<u8, 24>,
 }
 
 impl ClientName {
@@ -83,7 +83,7 @@ pub(super) fn shown_text(text: &[u8]) -> String {
 /// A key, or the prefix that covers a range. All pages of a listing have the same.
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) struct KeysName {
-    pub(super) text: SmallVec<[u8; 48]>,
+    pub(super) text: SmallVec<u8, 48>,
     pub(super) is_range: bool,
 }
 
@@ -96,7 +96,7 @@ impl Clone for KeysName {
 
 impl KeysName {
     fn new(text: &[u8], is_range: bool) -> Self {
-        Self { text: SmallVec::from_slice(cut(text)), is_range }
+        Self { text: SmallVec::from(cut(text)), is_range }
     }
 
     pub(crate) fn of(keys: &Keys) -> Self {
@@ -124,7 +124,7 @@ pub(crate) struct RequestNotes {
     pub(crate) address: Option<SocketAddr>,
     pub(super) request: RequestName,
     /// They stay after they were counted, until a stream notes the next: work is charged later, and needs a prefix.
-    pub(super) touched: SmallVec<[Touched; 1]>,
+    pub(super) touched: SmallVec<Touched, 1>,
     pub(super) is_counted: bool,
     /// The entries that it has proposed.
     pub(super) writes: u8,
@@ -134,7 +134,7 @@ pub(crate) struct RequestNotes {
     pub(crate) response_bytes: u64,
     pub(crate) scanned_rows: u64,
     /// When each stage began. Only a slow request is worth the subtractions.
-    entered: SmallVec<[(RequestStage, Instant); 4]>,
+    entered: SmallVec<(RequestStage, Instant), 4>,
     pub(super) has_responded: bool,
 }
 
@@ -250,7 +250,7 @@ impl RequestTrace {
             notes.address = address;
             notes.request = request;
             notes.client.address = address.map(|address| address.ip().to_canonical());
-            notes.client.agent = SmallVec::from_slice(cut(agent));
+            notes.client.agent = SmallVec::from(cut(agent));
         });
         trace
     }

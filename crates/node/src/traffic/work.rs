@@ -49,7 +49,7 @@ impl WorkTab {
     }
 
     pub(crate) fn client(&self) -> TopClient {
-        self.request().notes().map(|notes| notes.client.shown()).unwrap_or_default()
+        self.request().notes().map_or_default(|notes| notes.client.shown())
     }
 
     pub(crate) fn settle(&self, traffic: &Traffic) {

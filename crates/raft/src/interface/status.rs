@@ -14,10 +14,10 @@ use crate::{Configuration, Raft, RoleName};
 const TERMS_SHOWN: usize = 8;
 
 /// First entries of terms.
-pub type LatestTerms = SmallVec<[LogPosition; TERMS_SHOWN]>;
+pub type LatestTerms = SmallVec<LogPosition, TERMS_SHOWN>;
 
 fn latest(runs: &[LogPosition]) -> LatestTerms {
-    SmallVec::from_slice(&runs[runs.len().saturating_sub(TERMS_SHOWN)..])
+    SmallVec::from(&runs[runs.len().saturating_sub(TERMS_SHOWN)..])
 }
 
 /// A node's consensus state, for those who look at it.

@@ -224,7 +224,7 @@ impl TestCluster {
 
     fn tell_commit(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(&id) else { return };
-        let commit = node.raft.as_ref().map(|raft| raft.node.log.commit()).unwrap_or_default();
+        let commit = node.raft.as_ref().map_or_default(|raft| raft.node.log.commit());
         if commit > node.commit {
             self.trace.line(|_| format!("  {} commits through {commit}", name(id)));
         }
@@ -349,11 +349,11 @@ impl TestCluster {
 
     fn apply(&mut self, id: NodeId, entries: Vec<Committed>, todo: &mut Todo) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let commit = node.raft.as_ref().map(|raft| raft.node.log.commit()).unwrap_or_default();
+        let commit = node.raft.as_ref().map_or_default(|raft| raft.node.log.commit());
         let mut lines = Vec::new();
         let mut errors = Vec::new();
         for Committed { entry, proposal } in entries {
-            let answer = proposal.map(|proposal| format!(", answers p{proposal}")).unwrap_or_default();
+            let answer = proposal.map_or_default(|proposal| format!(", answers p{proposal}"));
             if self.trace.is_on() {
                 lines.push(format!("  {} applies {}{answer}", name(id), entry_text(&entry)));
             }

@@ -108,7 +108,7 @@ impl TestCluster {
         let deadline = self.now.after(within);
         let request = self.administrators.ask(id);
         self.trace.line(|_| {
-            let expected = expected.map(|index| format!(" expected={index}")).unwrap_or_default();
+            let expected = expected.map_or_default(|index| format!(" expected={index}"));
             format!("{} ← administrator a{request} change{}{expected}", name(id), change_text(&change))
         });
         self.step(id, Event::ChangeMembers { request, change, expected, deadline });
@@ -118,7 +118,7 @@ impl TestCluster {
         let deadline = self.now.after(within);
         let request = self.administrators.ask(id);
         self.trace.line(|_| {
-            let to = to.map(|to| format!(" to {}", name(to))).unwrap_or_default();
+            let to = to.map_or_default(|to| format!(" to {}", name(to)));
             format!("{} ← administrator a{request} transfer{to}", name(id))
         });
         self.step(id, Event::TransferLeadership { request, to, deadline });

@@ -425,7 +425,7 @@ fn status_line(cluster: &TestCluster, id: NodeId) -> String {
 
 fn log_line(cluster: &TestCluster, id: NodeId) -> String {
     let node = &cluster.nodes[&id];
-    let commit = node.raft.as_ref().map(|raft| raft.node.log.commit()).unwrap_or_default();
+    let commit = node.raft.as_ref().map_or_default(|raft| raft.node.log.commit());
     let is_committed = |entry: &&Entry| entry.index <= commit;
     let (committed, rest): (Vec<_>, Vec<_>) = node.disk.written.entries.iter().partition(is_committed);
     let strip = |entries: Vec<&Entry>| entries_text(entries).trim_matches(['[', ']']).to_owned();

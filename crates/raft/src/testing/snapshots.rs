@@ -27,7 +27,7 @@ impl TestCluster {
     /// A snapshot of what is applied right now leaves.
     pub(super) fn cut_snapshot(&mut self, from: NodeId, to: NodeId, session: Session, term: Term) {
         let Some(node) = self.nodes.get(&from) else { return };
-        let position = node.applied.last().map(Entry::position).unwrap_or_default();
+        let position = node.applied.last().map_or_default(Entry::position);
         let time = node.applied.iter().map(|entry| entry.time).max().unwrap_or(LogTime(0));
         let (configuration_index, configuration) =
             configuration_at(node.first.as_ref(), &node.applied, position.index).unwrap_or_default();

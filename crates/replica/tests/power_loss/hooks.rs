@@ -60,7 +60,10 @@ extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-extern "C" fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+unsafe extern "C" fn open(path: *const c_char, flags: c_int, mut rest: ...) -> c_int {
+    let creates = flags & libc::O_CREAT != 0 || flags & libc::O_TMPFILE == libc::O_TMPFILE;
+    // SAFETY: a caller that may create a file gives its mode.
+    let mode = if creates { unsafe { rest.next_arg::<mode_t>() } } else { 0 };
     open64(path, flags, mode)
 }
 
@@ -84,7 +87,7 @@ extern "C" fn openat(directory: c_int, path: *const c_char, flags: c_int, mode: 
 }
 
 #[unsafe(no_mangle)]
-extern "C" fn close(fd: c_int) -> c_int {
+unsafe extern "C" fn close(fd: c_int) -> c_int {
     recorder::with(|recorder| {
         if let Some(recorder) = recorder {
             recorder.closed(fd);
@@ -113,7 +116,7 @@ extern "C" fn pwrite(fd: c_int, data: *const c_void, bytes: size_t, offset: off_
 }
 
 #[unsafe(no_mangle)]
-extern "C" fn write(fd: c_int, data: *const c_void, bytes: size_t) -> ssize_t {
+unsafe extern "C" fn write(fd: c_int, data: *const c_void, bytes: size_t) -> ssize_t {
     recorder::with(|recorder| {
         let recorder = recorder.filter(|recorder| recorder.has(fd));
         // SAFETY: where the file's next write goes; changes nothing.

@@ -87,7 +87,7 @@ pub(crate) fn recorded() -> usize {
 pub(crate) fn end() -> Vec<Operation> {
     IS_RECORDING.store(false, Ordering::Release);
     let recorder = RECORDER.lock().unwrap_or_else(PoisonError::into_inner).take();
-    recorder.map(|recorder| recorder.journal).unwrap_or_default()
+    recorder.map_or_default(|recorder| recorder.journal)
 }
 
 /// What is known of the tree, as processes see it.

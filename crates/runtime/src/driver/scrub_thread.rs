@@ -50,7 +50,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(care: &Caretaker<F, S>) -> Resul
         return Ok(());
     }
     let directory = with_sled(&care.state, |sled| sled.directory());
-    let place = directory.as_deref().map(ScrubPlace::read).unwrap_or_default();
+    let place = directory.as_deref().map_or_default(ScrubPlace::read);
     let mut scrubber = Scrubber {
         care,
         directory,

@@ -116,7 +116,7 @@ impl<'a> SupervisedReplica<'a> {
         let found = locked(&links.damage).clone();
         StorageFacts {
             stages: links.timers.0.each_ref().map(|timer| timer.take_sample()),
-            repaired: repairs.map(Repairs::take_done).unwrap_or_default(),
+            repaired: repairs.map_or_default(Repairs::take_done),
             logged_bytes: links.log.logged_bytes(),
             first_entry: links.core.first_entry(),
             checkpointed: links.core.checkpointed(),

@@ -12,7 +12,7 @@ const WARM_PAUSE: Duration = Duration::from_millis(10);
 /// Loads the newest values of `view`, until the cache is full or `waits` returns false.
 pub(super) fn warm(view: Option<View>, cache: &ValueCache, waits: &dyn Fn(Duration) -> bool) {
     let view = view.filter(|view| view.size_bytes() > view.resident_bytes());
-    for mut rows in view.map(|view| newest(&view, cache.usage().bytes_max)).unwrap_or_default() {
+    for mut rows in view.map_or_default(|view| newest(&view, cache.usage().bytes_max)) {
         let has_room = cache.usage().bytes + 2 * WARM_BYTES <= cache.usage().bytes_max;
         // After a failure, the scrub that follows is more urgent.
         if !has_room || !waits(WARM_PAUSE) || load_rows(&mut rows, Caching::Warm).is_err() {

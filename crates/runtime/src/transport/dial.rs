@@ -318,7 +318,7 @@ fn dial_tcp(
     settings: &TransportSettings,
 ) -> Dial {
     // Only the stream holds it, so that it cannot keep the connection open.
-    let observer = carrier.map(|carrier| Arc::downgrade(&carrier.socket)).unwrap_or_default();
+    let observer = carrier.map_or_default(|carrier| Arc::downgrade(&carrier.socket));
     let target = (settings.tls.clone(), name.to_owned(), address.to_owned());
     Box::new(move || {
         let (tls, member, address) = target.clone();

@@ -64,7 +64,7 @@ impl proto::HelloResponse {
             knows_asker: answer.knows_asker,
             knows_about: answer.knows_about,
             removed_asker,
-            configuration: configuration.map(|configuration| configuration.encode()).unwrap_or_default(),
+            configuration: configuration.map_or_default(|configuration| configuration.encode()),
             intent: answer.is_intent,
             listed: answer.listed.into_iter().collect(),
             ..Self::default()

@@ -57,7 +57,6 @@ impl PeerService {
 }
 
 /// Returns what another member says of itself from now on. The stream ends with the reason why nothing more comes.
-#[must_use]
 pub fn member_reports(peers: &Peers, of: NodeId) -> BoxStream<'static, Result<String, MemberSilence>> {
     let peers = peers.clone();
     stream::once(async move { peers.listen(of).await })

@@ -116,7 +116,7 @@ impl PeerService {
 
     /// The names of the members, once this node runs.
     pub(super) fn member_names(&self) -> Vec<String> {
-        self.peers().map(|peers| peers.member_names()).unwrap_or_default()
+        self.peers().map_or_default(|peers| peers.member_names())
     }
 
     /// From now on there is a replica. Streams that are open already have waited for this.

@@ -37,7 +37,6 @@ impl PeerService {
 }
 
 /// Returns the last minute of another member, or why it is unknown. The caller sets the timeout.
-#[must_use]
 pub fn member_traffic(peers: Peers, of: NodeId) -> BoxFuture<'static, Result<TopReport, String>> {
     let asked = async move {
         let context = peers.context();

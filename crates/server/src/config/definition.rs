@@ -180,7 +180,7 @@ impl Setting {
 /// Runs one of clap's parsers outside a command line, so that every source accepts the same values.
 fn parse<P: TypedValueParser>(parser: &P, text: &OsStr) -> Result<P::Value, ValueError> {
     parser.parse_ref(&Command::default(), None, text).map_err(|error| {
-        let value = error.get(ContextKind::InvalidValue).map(ToString::to_string).unwrap_or_default();
+        let value = error.get(ContextKind::InvalidValue).map_or_default(ToString::to_string);
         match (std::error::Error::source(&error), error.get(ContextKind::ValidValue)) {
             (Some(cause), _) => ValueError::new(value, cause),
             (None, Some(ContextValue::Strings(choices))) => {

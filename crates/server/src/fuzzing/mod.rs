@@ -78,7 +78,7 @@ pub fn run(name: &str, data: &[u8]) {
 /// Inputs of a target to begin with; none if there is no such target.
 #[must_use]
 pub fn samples(name: &str) -> Vec<Vec<u8>> {
-    target(name).map(|target| (target.samples)()).unwrap_or_default()
+    target(name).map_or_default(|target| (target.samples)())
 }
 
 fn target(name: &str) -> Option<&'static FuzzTarget> {

@@ -44,7 +44,7 @@ impl fmt::Display for Violation {
             Reason::Undecided => "undecided: the search was stopped",
         };
         if self.reason == Reason::Undecided {
-            let key = self.operations.first().map(|operation| shown(&operation.key)).unwrap_or_default();
+            let key = self.operations.first().map_or_default(|operation| shown(&operation.key));
             return write!(f, "{what} after {} operations of key {key}", self.operations.len());
         }
         write!(f, "{what}")?;
@@ -92,7 +92,7 @@ impl fmt::Display for DisplayCondition {
 }
 
 fn at_revision(revision: Option<Revision>) -> String {
-    revision.map(|revision| format!(" at revision {revision}")).unwrap_or_default()
+    revision.map_or_default(|revision| format!(" at revision {revision}"))
 }
 
 /// Text in quotes, cut where it is long.

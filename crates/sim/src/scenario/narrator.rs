@@ -453,7 +453,7 @@ impl Narrator {
             let dropped = self.logs.entry(node).or_default().split_off(&from);
             let durable = self.durable.entry(node).or_default();
             *durable = (*durable).min(from.prev());
-            let entry = dropped.get(&from).map(|term| self.entry(*term, from)).unwrap_or_default();
+            let entry = dropped.get(&from).map_or_default(|term| self.entry(*term, from));
             let text = format!("{me} discards {entry}, which conflicts with the leader's log");
             self.push(node, StepKind::Append, text, Some(term), Some(from));
         }

@@ -241,7 +241,7 @@ impl Stage {
     }
 
     pub(super) fn term(&self, node: usize) -> Term {
-        self.cluster.status(node).map(|status| status.term).unwrap_or_default()
+        self.cluster.status(node).map_or_default(|status| status.term)
     }
 
     pub(super) fn terms(&self) -> Vec<Term> {
@@ -253,11 +253,11 @@ impl Stage {
     }
 
     pub(super) fn commit(&self, node: usize) -> LogIndex {
-        self.cluster.status(node).map(|status| status.commit_index).unwrap_or_default()
+        self.cluster.status(node).map_or_default(|status| status.commit_index)
     }
 
     pub(super) fn last(&self, node: usize) -> LogIndex {
-        self.cluster.status(node).map(|status| status.last_log_index).unwrap_or_default()
+        self.cluster.status(node).map_or_default(|status| status.last_log_index)
     }
 
     pub(super) fn applied(&self, node: usize) -> LogIndex {

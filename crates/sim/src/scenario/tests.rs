@@ -5,7 +5,7 @@ use super::story::{StepKind, Story};
 use crate::plant::Planted;
 
 fn failure(story: &Story) -> String {
-    let last = story.steps.last().map(|step| step.text.clone()).unwrap_or_default();
+    let last = story.steps.last().map_or_default(|step| step.text.clone());
     format!("{} seed {}: {last}", story.scenario, story.seed)
 }
 

@@ -29,7 +29,7 @@ impl Cluster {
     /// `node`, or a member that runs in its place, if all is calm and clients can know the members.
     pub(super) fn reachable(&self, node: usize) -> usize {
         let leader = self.leader().filter(|_| self.is_calm && self.setup.churn.is_some());
-        let members = leader.map(|leader| self.running_members(leader)).unwrap_or_default();
+        let members = leader.map_or_default(|leader| self.running_members(leader));
         if members.is_empty() { node } else { members[node % members.len()] }
     }
 

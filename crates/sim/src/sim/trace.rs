@@ -360,7 +360,7 @@ impl Trace {
 
     /// Takes what was kept since the last call.
     pub fn take(&mut self) -> Vec<(Instant, Happening)> {
-        self.happenings.as_mut().map(std::mem::take).unwrap_or_default()
+        self.happenings.as_mut().map_or_default(std::mem::take)
     }
 
     pub(super) fn note_entries(&mut self, node: usize, entries: &[Entry]) {

@@ -242,7 +242,7 @@ impl Cluster {
 
     /// Watchers of nodes that are no members connect to others.
     pub fn leave_outsiders(&mut self) {
-        let members = self.leader().map(|leader| self.running_members(leader)).unwrap_or_default();
+        let members = self.leader().map_or_default(|leader| self.running_members(leader));
         for watcher in 0..self.watchers.all.len() {
             let stream = self.watchers.all[watcher].stream;
             if stream.is_some_and(|stream| !members.contains(&stream.node)) {

@@ -163,9 +163,8 @@ impl Auditor<'_, '_> {
             return Ok(());
         }
         let plan = |catalog: &Catalog| kept.first_route(catalog);
-        let expired = |route: Option<Route>| {
-            route.map(|route| kept.expired(&reader.catalog(), &route)).unwrap_or_default()
-        };
+        let expired =
+            |route: Option<Route>| route.map_or_default(|route| kept.expired(&reader.catalog(), &route));
         let mut items = expired(reader.confirmed(plan).await?);
         if !items.is_empty() {
             // What goes is the only way around the base that stays, so that is read once more. Not for each retry, though.

@@ -70,7 +70,6 @@ impl<'a> Archiver<'a> {
     /// reported and retried.
     ///
     /// The future is boxed so that it is compiled in this crate, which a release build optimizes.
-    #[must_use]
     pub fn run(self, stop: LocalBoxFuture<'a, ()>) -> LocalBoxFuture<'a, Result<(), StopError>> {
         async move {
             let current = CurrentArchive::default();

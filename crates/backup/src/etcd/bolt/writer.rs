@@ -116,7 +116,7 @@ impl<'a> BoltWriter<'a> {
         let data = items.iter().flat_map(|(key, value)| [&key[..], &value[..]]);
         let id =
             self.write(LEAF, items.len(), &[&elements[..]].into_iter().chain(data).collect::<Vec<_>>())?;
-        ControlFlow::Continue((items.first().map(|(key, _)| key.clone()).unwrap_or_default(), id))
+        ControlFlow::Continue((items.first().map_or_default(|(key, _)| key.clone()), id))
     }
 
     fn branch(&mut self, children: &[Child]) -> ControlFlow<(), Child> {

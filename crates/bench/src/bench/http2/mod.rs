@@ -85,7 +85,7 @@ impl Http2Link {
             let dialled = dialled.unwrap_or_else(|elapsed| Err(elapsed.into()));
             let connection =
                 dialled.map_err(|error| format!("cannot connect to {endpoint}: {error}"))?.into();
-            let authorization = authorization.map(headers::authorization).unwrap_or_default();
+            let authorization = authorization.map_or_default(headers::authorization);
             links.push(Self {
                 endpoint: endpoint.clone(),
                 tls: tls.clone(),

@@ -314,7 +314,7 @@ impl Http2Session {
 
     fn on_settings(&mut self, payload: &[u8]) {
         self.streams_max.get_or_insert(u32::MAX);
-        for mut setting in payload.chunks_exact(6) {
+        for mut setting in payload.as_chunks::<6>().0.iter().map(|setting| &setting[..]) {
             match (setting.get_u16(), setting.get_u32()) {
                 (MAX_CONCURRENT_STREAMS, streams) => self.streams_max = Some(streams),
                 (INITIAL_WINDOW_SIZE, bytes) => {

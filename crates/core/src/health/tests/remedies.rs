@@ -144,7 +144,7 @@ impl Trio {
         (own.vitals, own.remedies) = own.monitor.round(&MonitorInput {
             now,
             configuration: &three_voters(),
-            leader: Some(NodeId(self.leader as u64)).filter(|_| !faults.has_no_leader),
+            leader: (!faults.has_no_leader).then_some(NodeId(self.leader as u64)),
             term: crate::types::Term(self.transfers as u64),
             in_touch: &[0, 1, 2].map(NodeId),
             stages,

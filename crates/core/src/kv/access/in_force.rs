@@ -60,7 +60,7 @@ impl InForce {
     }
 
     pub(in crate::kv) fn sums(&self) -> AccessSums {
-        self.recorded().map(|(_, sums)| *sums).unwrap_or_default()
+        self.recorded().map_or_default(|(_, sums)| *sums)
     }
 
     /// Returns the union of a user's roles, if that is worth having and there is room for it.

@@ -69,7 +69,7 @@ pub fn tenants_near_quota(view: &View) -> usize {
 
 /// What the puts of a transaction add to each tenant. Its deletions are not set against them.
 #[derive(Default)]
-pub(in crate::kv) struct Growth(SmallVec<[TenantGrowth; 1]>);
+pub(in crate::kv) struct Growth(SmallVec<TenantGrowth, 1>);
 
 struct TenantGrowth {
     tenant: usize,

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use smallvec::smallvec;
 
 use super::AccessChange as Change;
 use super::AccessError::{self, *};
@@ -106,7 +105,7 @@ fn every_part_of_a_transaction_is_checked_whichever_branch_runs() {
         put("b/k", "v"),
         of_ops([Op::Delete(Keys::From("a/".into()))]),
         Txn { compares: Txn::put("b/k".into(), "".into(), Condition::Absent).compares, ..put("a/k", "v") },
-        Txn { failure: smallvec![get(Keys::One("b/k".into()))], ..put("a/k", "v") },
+        Txn { failure: [get(Keys::One("b/k".into()))].into(), ..put("a/k", "v") },
         nested(put("b/k", "v")),
         nested(of_ops([get(Keys::prefix(b""))])),
     ] {

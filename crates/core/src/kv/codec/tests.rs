@@ -1,7 +1,5 @@
 //! Bytes of commands and records: pinned, read back, and refused where they are malformed.
 
-use smallvec::smallvec;
-
 use super::*;
 use crate::kv::{Compare, CompareTarget, Filter, Keys, RangeRequest, Relation, Sort, SortBy, Txn};
 use crate::types::{Condition, RowRevision};
@@ -38,15 +36,16 @@ fn mixed() -> Command {
     let sort = Some(Sort { by: SortBy::Value, descending: true });
     let request =
         RangeRequest { at: Revision(5), limit: 6, filter, sort, ..RangeRequest::new(Keys::From(key("a"))) };
-    let inner = Txn { success: smallvec![put(None, None)], ..Txn::default() };
-    let success = smallvec![
+    let inner = Txn { success: [put(None, None)].into(), ..Txn::default() };
+    let success = [
         put(Some(Bytes::new()), Some(LeaseId(0))),
         delete.clone(),
         delete.clone(),
         Op::Range(Box::new(request)),
         Op::Txn(Box::new(inner)),
-    ];
-    Txn { compares, success, failure: smallvec![delete, put(None, Some(LeaseId(7)))] }.into()
+    ]
+    .into();
+    Txn { compares, success, failure: [delete, put(None, Some(LeaseId(7)))].into() }.into()
 }
 
 fn lease_actions() -> [Action; 6] {
@@ -64,7 +63,7 @@ fn lease_actions() -> [Action; 6] {
 /// Transactions within each other, so many.
 fn nested(depth: usize) -> Txn {
     let txn = Txn::default();
-    (1..depth).fold(txn, |txn, _| Txn { success: smallvec![Op::Txn(Box::new(txn))], ..Txn::default() })
+    (1..depth).fold(txn, |txn, _| Txn { success: [Op::Txn(Box::new(txn))].into(), ..Txn::default() })
 }
 
 #[test]
@@ -199,9 +198,9 @@ fn records() -> Vec<StateRecord> {
         OpResult::Delete { deleted: 1, previous: Vec::new() },
     );
     let results = [
-        did(smallvec![put.clone()]),
-        did(smallvec![delete.clone()]),
-        did(smallvec![delete, put]),
+        did([put.clone()].into()),
+        did([delete.clone()].into()),
+        did([delete, put].into()),
         unmet(0),
         unmet(5),
     ];

@@ -100,8 +100,8 @@ impl Row {
             return Err("a compressed value that does not expand to its length");
         }
         let mut buffer = Buffer::with_capacity(with_key.len() + value.len() + frame.len() + LENGTH_BYTES);
-        buffer.extend_from_slice(with_key);
-        buffer.extend_from_slice(&value);
+        buffer.extend_from_slice_copy(with_key);
+        buffer.extend_from_slice_copy(&value);
         Ok((Self::of_record(&mut buffer, Some(frame)), with_key.len() + LENGTH_BYTES + frame.len()))
     }
 }

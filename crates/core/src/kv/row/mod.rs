@@ -70,7 +70,7 @@ const NO_VALUE: u32 = u32::MAX;
 /// version, 8 lease, 4 length of the key, 4 length of the value.
 const HEAD_BYTES: usize = 44;
 /// A row as a record holds it.
-type Buffer = SmallVec<[u8; 1024]>;
+type Buffer = SmallVec<u8, 1024>;
 
 impl Row {
     /// A key is set: at `revision`, for the `version`th time since `create_revision`. Copies key and value.
@@ -105,11 +105,11 @@ impl Row {
         numbers: [u64; 3],
         frame: Option<&[u8]>,
     ) -> Self {
-        let mut buffer = Buffer::from_slice(&head(revision, key, value, numbers));
+        let mut buffer = Buffer::from(&head(revision, key, value, numbers));
         let value = value.unwrap_or_default();
         buffer.reserve_exact(key.len() + value.len() + frame.map_or(0, |frame| frame.len() + LENGTH_BYTES));
-        buffer.extend_from_slice(key);
-        buffer.extend_from_slice(value);
+        buffer.extend_from_slice_copy(key);
+        buffer.extend_from_slice_copy(value);
         Self::of_record(&mut buffer, frame)
     }
 
@@ -138,8 +138,8 @@ impl Row {
         head[KEY_AT] = u8::try_from(end).expect("at most 41") | if is_deletion { IS_DELETION } else { 0 };
         if let Some(frame) = frame {
             head[KEY_AT] |= IS_COMPRESSED;
-            buffer.extend_from_slice(frame);
-            buffer.extend_from_slice(&length_bytes(frame.len()));
+            buffer.extend_from_slice_copy(frame);
+            buffer.extend_from_slice_copy(&length_bytes(frame.len()));
         }
         let start = HEAD_BYTES - end;
         buffer[start..HEAD_BYTES].copy_from_slice(&head[..end]);
@@ -187,7 +187,7 @@ impl Row {
         if value_bytes == NO_VALUE && head[12..36] != [0; 24] {
             return Err("a tombstone with the metadata of a live key");
         }
-        Ok(Self::of_record(&mut Buffer::from_slice(encoded), None))
+        Ok(Self::of_record(&mut Buffer::from(encoded), None))
     }
 
     /// A digest of all of it.

@@ -120,6 +120,7 @@ impl ValueCache {
         }
         // Concurrent hits could otherwise keep this going.
         let mut chances = count;
+        #[expect(clippy::missing_spin_loop, reason = "each round evicts, and waits for nobody")]
         while self.bytes.load(Relaxed) > self.bytes_max && self.evict(&mut queues, &mut chances) {}
         if queues.main.len() + queues.probation.len() > 2 * count + 64 {
             queues.main.retain(|stored| stored.strong_count() > 0);

@@ -112,7 +112,7 @@ impl TroubledPods {
         for name in existing.chain(view.wanted()).filter(|_| !view.workload.is_deleted) {
             let facts = view.pod(&name);
             let Some(trouble) = Trouble::of(&name, view, members) else { continue };
-            let uid = facts.map(|facts| facts.pod.uid.clone()).unwrap_or_default();
+            let uid = facts.map_or_default(|facts| facts.pod.uid.clone());
             let known = before.get(&name).filter(|(was, of, _)| *was == trouble && *of == uid);
             self.0.insert(name, (trouble, uid, known.map_or(now, |(.., since)| *since)));
         }

@@ -93,7 +93,7 @@ fn framed(described: Option<&MethodDescriptor>, message: &Value) -> Bytes {
     let parse = |method: &MethodDescriptor| {
         DynamicMessage::deserialize(method.input(), message).unwrap().encode_to_vec()
     };
-    let (message, mut body) = (described.map(parse).unwrap_or_default(), Vec::new());
+    let (message, mut body) = (described.map_or_default(parse), Vec::new());
     body.put_uint(message.len() as u64, 5);
     [body, message].concat().into()
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use smallvec::smallvec;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -60,7 +59,7 @@ impl Call {
         shown: Option<Keys>,
         deadline: Instant,
     ) -> Result<(Revision, Option<OpResult>), Status> {
-        let txn = Txn { success: smallvec![op], ..Txn::default() };
+        let txn = Txn { success: [op].into(), ..Txn::default() };
         let TxnResult { revision, mut results, .. } = self
             .service
             .keys()

@@ -43,7 +43,7 @@ pub(super) struct LateMessage {
     /// The sum of these numbers.
     placed_bytes: usize,
     /// Pieces that come before all this.
-    ready: SmallVec<[Bytes; 1]>,
+    ready: SmallVec<Bytes, 1>,
     bytes: usize,
     references: usize,
     /// The largest value that was a stub when it was added.
@@ -302,7 +302,7 @@ impl Iterator for LateMessage {
 
 struct PieceWriter<'a> {
     piece: BytesMut,
-    ready: &'a mut SmallVec<[Bytes; 1]>,
+    ready: &'a mut SmallVec<Bytes, 1>,
 }
 
 impl PieceWriter<'_> {

@@ -85,7 +85,7 @@ impl Call {
         // Values from the disk share no memory with the store, so only a few are free.
         if message.size_bytes() <= free_bytes && message.take_all_cached() {
             // Encoded at once, so that a client that does not read keeps no rows, and no list of them.
-            let pieces: SmallVec<[Bytes; 1]> = message.collect();
+            let pieces: SmallVec<Bytes, 1> = message.collect();
             return Ok(Either::Left(stream::iter(pieces.into_iter().map(|piece| Ok(Frame::data(piece))))));
         }
         let KeptRows { bytes, newest } = message.kept_rows();

@@ -91,7 +91,7 @@ pub(super) struct StallTimer {
 }
 
 fn reduce(counter: &AtomicUsize, by: usize) {
-    let _ = counter.fetch_update(Relaxed, Relaxed, |before| Some(before.saturating_sub(by)));
+    let _ = counter.try_update(Relaxed, Relaxed, |before| Some(before.saturating_sub(by)));
 }
 
 impl Buffers {

@@ -86,7 +86,6 @@ struct MissedEvent {
 }
 
 /// What a node says of itself from now on; its kept events and load samples come first. It ends with the replica.
-#[must_use]
 pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
     let mut ticks = interval(STATUS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

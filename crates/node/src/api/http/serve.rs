@@ -362,7 +362,6 @@ impl MemoryPort {
     }
 
     /// Serves a connection until it ends.
-    #[must_use]
     pub fn serve(self, stream: tokio::io::DuplexStream) -> BoxFuture<'static, ()> {
         let address = (std::net::Ipv4Addr::LOCALHOST, 0).into();
         let origin = ClientOrigin {

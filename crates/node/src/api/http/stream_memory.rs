@@ -63,7 +63,7 @@ enum ChargePlan {
 #[derive(Default)]
 struct MessageSizes {
     /// What has come of the next message's prefix.
-    prefix: smallvec::SmallVec<[u8; 5]>,
+    prefix: smallvec::SmallVec<u8, 5>,
     /// Bytes until that prefix.
     left: usize,
     largest: usize,

@@ -139,7 +139,7 @@ impl FollowOps {
     }
 
     pub(in crate::service) fn measure(&self) {
-        let report = self.own_status().map(|own| own.report).unwrap_or_default();
+        let report = self.own_status().map_or_default(|own| own.report);
         let metrics = &self.local.metrics;
         for stage in FollowStage::ALL {
             metrics.follow_phase.with_label_values(&[stage.as_str()]).set((*stage == report.phase).into());

@@ -38,7 +38,8 @@ impl KeyOps {
             permit.trace.note(|notes| notes.read(&keys, changes_after(&view, view.compact_revision())));
         }
         self.scan(permit, deadline, move |is_cancelled| {
-            Some(query.page(&view, is_cancelled)).filter(|_| !is_cancelled())
+            let page = query.page(&view, is_cancelled);
+            (!is_cancelled()).then_some(page)
         })
         .await?
     }

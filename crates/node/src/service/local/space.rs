@@ -13,7 +13,7 @@ pub(in crate::service) const RAISED: &str = "an administrator has raised the ala
 impl LocalReplica {
     /// The member IDs for which a client has raised the alarm.
     pub(crate) fn raised_alarms(&self) -> BTreeSet<u64> {
-        self.handle().map(|replica| replica.access().access().alarms().clone()).unwrap_or_default()
+        self.handle().map_or_default(|replica| replica.access().access().alarms().clone())
     }
 
     /// Says what helps, if the memory quota is exceeded.

@@ -37,7 +37,7 @@ impl PromotionOps {
             members =
                 join_all(status.configuration.members().into_keys().map(|id| self.following_of(id))).await;
         }
-        let mut report = self.following.own_status().map(|own| own.report).unwrap_or_default();
+        let mut report = self.following.own_status().map_or_default(|own| own.report);
         report.revision = self.local.handle()?.summary().revision;
         let members: Vec<MemberFollowing> = members.into_iter().flatten().collect();
         for MemberFollowing { report: other, .. } in

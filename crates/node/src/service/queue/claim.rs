@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_types::internal::Backoff;
-use smallvec::smallvec;
 
 #[cfg(not(feature = "fuzzing"))]
 use self::unchanged as still_own;
@@ -80,7 +79,7 @@ impl Claim {
 
     /// Returns `None` if the key exists.
     pub(super) async fn create(&mut self, put: Op) -> Result<Option<Written>, RequestError> {
-        self.write(Revision(0), smallvec![put]).await
+        self.write(Revision(0), [put].into()).await
     }
 
     /// Returns `None` if the key has changed since it was `found`. `head` reads the first key of the queue.
@@ -90,7 +89,7 @@ impl Claim {
         put: Op,
         head: RangeRequest,
     ) -> Result<Option<Written>, RequestError> {
-        self.write(found.mod_revision(), smallvec![put, Op::Range(Box::new(head))]).await
+        self.write(found.mod_revision(), [put, Op::Range(Box::new(head))].into()).await
     }
 
     async fn write(&mut self, expected: Revision, ops: Ops) -> Result<Option<Written>, RequestError> {
@@ -130,7 +129,7 @@ impl Drop for Claim {
 impl KeyWriter {
     fn only_if(&self, target: CompareTarget, success: Ops) -> Txn {
         let compare = Compare { keys: Keys::One(self.key.clone()), relation: Relation::Equal, target };
-        Txn { compares: smallvec![compare], success, failure: Ops::new() }
+        Txn { compares: [compare].into(), success, failure: Ops::new() }
     }
 
     fn written(&self, result: &TxnResult) -> Option<Written> {
@@ -165,13 +164,13 @@ impl KeyWriter {
                 .and_then(|result| self.written(&result));
         }
         let Some(written) = written.filter(|written| !written.may_be_held) else { return };
-        let mut delete = smallvec![Op::Delete(Keys::One(self.key.clone()))];
+        let mut delete = [Op::Delete(Keys::One(self.key.clone()))].into();
         // The source's members grant a repeated call without asking those of a secondary, so the first key must stay.
         if self.queues.following.may_follow_kuberaft(self.queues.local.step_deadline()).await {
             let target = CompareTarget::CreateRevision(written.created.prev());
             let is_first = Compare { keys: self.queue.clone(), relation: Relation::Greater, target };
-            let unless_first = Txn { compares: smallvec![is_first], success: Ops::new(), failure: delete };
-            delete = smallvec![Op::Txn(Box::new(unless_first))];
+            let unless_first = Txn { compares: [is_first].into(), success: Ops::new(), failure: delete };
+            delete = [Op::Txn(Box::new(unless_first))].into();
         }
         if !self.entry.begin_delete(written.created) {
             return;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuberaft_runtime::internal::HeldKey;
-use smallvec::smallvec;
 
 use self::claim::Claim;
 use self::holds::Holds;
@@ -253,8 +252,8 @@ impl QueueOps {
     /// Leaves the queue; the next client has the lock.
     pub(crate) async fn leave(&self, permit: &Permit, place: &QueuePlace) -> Result<Revision, RequestError> {
         let delete = Op::Delete(Keys::One(place.key.clone()));
-        let compares = smallvec![is_created_at(&place.key, place.created)];
-        let txn = Txn { compares, success: smallvec![delete], failure: Ops::new() };
+        let compares = [is_created_at(&place.key, place.created)].into();
+        let txn = Txn { compares, success: [delete].into(), failure: Ops::new() };
         Ok(self.keys.write(permit, txn.into(), self.local.step_deadline()).await?.revision)
     }
 
@@ -268,8 +267,8 @@ impl QueueOps {
         // A request that leaves the lease out must not detach the key, or a leader that dies would never be replaced.
         let lease = Some(place.lease).filter(|lease| *lease != LeaseId::NONE);
         let put = Op::Put { key: place.key.clone(), value: Some(value), lease };
-        let compares = smallvec![is_created_at(&place.key, place.created)];
-        let txn = Txn { compares, success: smallvec![put], failure: Ops::new() };
+        let compares = [is_created_at(&place.key, place.created)].into();
+        let txn = Txn { compares, success: [put].into(), failure: Ops::new() };
         let result = self.keys.write(permit, txn.into(), self.local.step_deadline()).await?;
         if result.unmet.is_some() { Err(QueueError::NotQueued) } else { Ok(result.revision) }
     }

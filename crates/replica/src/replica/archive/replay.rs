@@ -254,7 +254,7 @@ impl PageReplay for Replay {
     }
 
     fn take_trace(&mut self) -> Vec<(Row, Option<WallTime>)> {
-        self.trace.take().map(|trace| trace.rows).unwrap_or_default()
+        self.trace.take().map_or_default(|trace| trace.rows)
     }
 }
 

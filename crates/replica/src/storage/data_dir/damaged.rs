@@ -134,7 +134,7 @@ fn open_identity(data: &Path) -> Result<(Database, Identity), StorageError> {
 /// if they can be read.
 #[must_use]
 pub fn loss_of(log: Option<&RecoveredLog>, checkpoint: Option<&Checkpoint>) -> (Loss, LogPosition) {
-    let covered = checkpoint.map(|checkpoint| checkpoint.applied).unwrap_or_default();
+    let covered = checkpoint.map_or_default(|checkpoint| checkpoint.applied);
     let Some(log) = log else { return (Loss::Promises, covered) };
     let has_lost_its_end = covered.index >= log.before.index
         && checkpoint.is_some_and(|checkpoint| check_fit(Path::new(""), log, checkpoint).is_err());

@@ -270,7 +270,7 @@ fn prune_snapshots(path: &Path) -> Result<Option<String>, StorageError> {
     let mut newest = None;
     for entry in entries {
         let file = entry.map_err(StorageError::disk("list", path))?.path();
-        let name = file.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+        let name = file.file_name().map_or_default(|name| name.to_string_lossy().into_owned());
         if name.starts_with("snap.") && name.ends_with(".generating") {
             std::fs::remove_file(&file).map_err(StorageError::disk("unlink", &file))?;
         } else if name.starts_with("snap.") {

@@ -127,7 +127,6 @@ impl Survey {
     }
 
     /// Hands the records out again.
-    #[must_use]
     pub fn into_records(self) -> LiveState {
         let mut rows = self.rows.into_iter().enumerate().peekable();
         let mut others = self.others.into_iter().peekable();

@@ -241,9 +241,7 @@ pub fn samples() -> Vec<Vec<u8>> {
     // It ends at the last index that there is.
     samples.push(vec![0x41, 0x91, 0xff, 0xdf, 0x41, 0xff]);
     let mut head = vec![0];
-    head.extend(
-        lock(&sound().0).values().next().map(|content| lock(content)[..6000].to_vec()).unwrap_or_default(),
-    );
+    head.extend(lock(&sound().0).values().next().map_or_default(|content| lock(content)[..6000].to_vec()));
     samples.push(head);
     samples
 }

@@ -170,7 +170,7 @@ impl InternalHandle for Handle {
     }
 
     fn measure_values(&self, metrics: &Metrics) {
-        let usage = self.value_cache().map(ValueCache::usage).unwrap_or_default();
+        let usage = self.value_cache().map_or_default(ValueCache::usage);
         for (gauge, bytes) in [
             (&metrics.storage_value_cache_bytes, usage.bytes),
             (&metrics.storage_value_cache_max_bytes, usage.bytes_max),

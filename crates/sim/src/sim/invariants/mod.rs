@@ -129,7 +129,7 @@ impl Invariants {
     /// For these nodes. The logs of those that `first` names hold it, if it is given; all others are empty.
     #[must_use]
     pub fn new(ids: Vec<NodeId>, first: Option<&AppendEntries>) -> Self {
-        let log = first.map(|first| MarkedLog::of(&first.entries, first.hard_state)).unwrap_or_default();
+        let log = first.map_or_default(|first| MarkedLog::of(&first.entries, first.hard_state));
         let marks = log.marks.clone();
         let has = |id: &NodeId| log.configurations.iter().any(|(_, founders)| founders.is_voter(*id));
         let node = |id: &NodeId| {

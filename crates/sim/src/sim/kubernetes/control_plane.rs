@@ -246,7 +246,7 @@ impl ControlPlane {
                 revision: pod.template.to_string(),
                 is_ready: pod.is_ready(),
                 is_terminating: pod.deleted_at.is_some(),
-                node: pod.host.map(|host| format!("node-{host}")).unwrap_or_default(),
+                node: pod.host.map_or_default(|host| format!("node-{host}")),
             },
             process: pod.reported,
             is_node_lost: pod.is_marked && pod.reported == MemberProcess::Serving,

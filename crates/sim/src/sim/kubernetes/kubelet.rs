@@ -40,7 +40,7 @@ impl RunHistory {
     }
 
     pub(super) fn restarts(self, now: Instant) -> Option<Restarts> {
-        let running_for = self.started_at.map(|at| now.since(at)).unwrap_or_default();
+        let running_for = self.started_at.map_or_default(|at| now.since(at));
         (self.exits > 0).then_some(Restarts { exits: self.exits, last_run: self.last_run, running_for })
     }
 }
@@ -99,7 +99,7 @@ impl Cluster {
     fn run_leftover(&mut self, node: usize) -> bool {
         let (now, kube) = (self.now, self.kube());
         let Some(leftover) = &kube.leftovers[node] else { return false };
-        let host = leftover.pod.host.map(|host| kube.hosts[host]).unwrap_or_default();
+        let host = leftover.pod.host.map_or_default(|host| kube.hosts[host]);
         match leftover.pod.container.signalled_at {
             _ if !self.is_alive(node) => self.kube_mut().leftovers[node] = None,
             _ if host.off_since.is_some() => self.crash(node, Crash::PowerLost, "its node is off"),

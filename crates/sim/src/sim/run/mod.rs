@@ -326,7 +326,7 @@ impl Runner {
             cluster.report("liveness", what);
             return;
         }
-        let members = cluster.leader().map(|leader| cluster.running_members(leader)).unwrap_or_default();
+        let members = cluster.leader().map_or_default(|leader| cluster.running_members(leader));
         let hashes: BTreeSet<u64> = members.into_iter().filter_map(|node| cluster.state_hash(node)).collect();
         if hashes.len() != 1 {
             cluster.report("one state", format!("nodes applied the same and differ: {}", cluster.summary()));

@@ -89,8 +89,7 @@ impl Cluster {
     }
 
     fn transfer_for_health(&mut self, node: usize, to: NodeId) {
-        let (successor, term) =
-            (Self::index_of(to), self.status(node).map(|status| status.term).unwrap_or_default());
+        let (successor, term) = (Self::index_of(to), self.status(node).map_or_default(|status| status.term));
         self.tell(|| format!("n{} is sick, and hands over to n{}", node + 1, successor + 1));
         self.supervision.transfers.entry(term).or_insert(successor);
         if self.supervised(successor).is_some_and(|theirs| theirs.state.is_stateless) {

@@ -262,7 +262,7 @@ impl Cluster {
             first_entry: before_log(process.dispatcher.core().raft()).index.next(),
             checkpointed: checkpointed(process.dispatcher.core()),
             // Simulated links have no limit of bandwidth, so load excuses no delay, and no bytes are counted.
-            ..process.repairs.as_ref().map(super::repair::NodeRepairs::take_facts).unwrap_or_default()
+            ..process.repairs.as_ref().map_or_default(super::repair::NodeRepairs::take_facts)
         };
         storage.stand_in = (storage.hold == Some(ApplyHold::NoState)).then_some(copies);
         if let Some(interrupted) = &process.interrupted {

@@ -187,7 +187,7 @@ impl Gateway {
         messages: Body,
     ) -> Result<Answers, Status> {
         let service = Arc::clone(&self.service);
-        let permit = authorized.admitted.as_ref().map(|call| call.permit.clone()).unwrap_or_default();
+        let permit = authorized.admitted.as_ref().map_or_default(|call| call.permit.clone());
         let Authorized { admitted, route, trace, arrived } = authorized;
         let body =
             self.grpc.run(route.begin(&self.service, trace, arrived), admitted, messages).await?.into_body();

@@ -111,7 +111,7 @@ impl Gate {
 
     /// The names of this listener's certificate.
     fn certified(&self) -> Vec<String> {
-        self.tls.as_ref().map(Acceptor::names).unwrap_or_default()
+        self.tls.as_ref().map_or_default(Acceptor::names)
     }
 }
 

@@ -38,7 +38,7 @@ impl<F: Files> ValueFiles<F> {
         let cache = self.cache();
         SurveyedFiles {
             files: self.listed().map(|file| (file, self.directory.is_broken(file.number))).collect(),
-            missed: cache.as_ref().map(|cache| cache.repairs.missed()).unwrap_or_default(),
+            missed: cache.as_ref().map_or_default(|cache| cache.repairs.missed()),
             repairs: cache.is_some_and(|cache| cache.repairs.is_enabled()),
         }
     }
