@@ -23,7 +23,7 @@ HELP
 # Builds the test program and etcd's tools into the current directory, unless they are there.
 build() {
     local tool
-    [ -f go.mod ] || printf 'module suite\n\ngo 1.26.0\n' >go.mod
+    [ -f go.mod ] || printf 'module suite\n\ngo 1.27.0\n' >go.mod
     for tool in "${tools[@]}"; do
         [ ! -x "$tool" ] || continue
         go get "go.etcd.io/etcd/tests/v3@$version" "go.etcd.io/etcd/$tool/v3@$version"
