@@ -21,7 +21,7 @@ use crate::types::Revision;
 /// Bytes that are handed out at a time.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// All buckets but that of the keys, which is too large to be encoded at once. Each has its items by key.
+/// All buckets but those of the keys and the leases, which are too large to be encoded at once. Each has its items by key.
 type SmallBuckets = Vec<(&'static [u8], Vec<Item>)>;
 
 /// Hands out the file, until its end or until `take` breaks. True if it was the end.
@@ -31,6 +31,7 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
     let mut buckets = small_buckets(&view, (about.position.index.0, about.position.term.0));
     let about = serde_json::to_vec(&about).expect("a description has only string keys");
     let mut own = vec![(extras::ABOUT.into(), about), (extras::ACCESS.into(), view.access().encode())];
+    let leases: Vec<_> = view.leases().map(|found| found.record().clone()).collect();
     let mut rows = Vec::new();
     for record in view.state_records() {
         match record {
@@ -57,6 +58,7 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
     let layout = write_buckets(
         BoltWriter::new(&mut discard),
         with_empty_rows(rows.iter().map(blank_row), &empty),
+        &leases,
         &buckets,
     );
     let ControlFlow::Continue(layout) = layout else { unreachable!("nothing breaks this pass") };
@@ -81,7 +83,8 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
         ControlFlow::Continue(())
     };
     let is_sent = send(&layout.first_pages()).is_continue()
-        && write_buckets(BoltWriter::new(&mut send), with_empty_rows(items, &empty), &buckets).is_continue();
+        && write_buckets(BoltWriter::new(&mut send), with_empty_rows(items, &empty), &leases, &buckets)
+            .is_continue();
     piece.extend_from_slice(digest.finish().as_ref());
     is_sent && take(piece.into()).is_continue()
 }
@@ -98,9 +101,11 @@ fn with_empty_rows(items: impl Iterator<Item = Item>, empty: &[Revision]) -> imp
 fn write_buckets(
     mut file: BoltWriter<'_>,
     rows: impl Iterator<Item = Item>,
+    leases: &[LeaseRecord],
     buckets: &SmallBuckets,
 ) -> ControlFlow<(), BoltLayout> {
     file.bucket(KEY_BUCKET, rows)?;
+    file.bucket(schema::LEASE_BUCKET, leases.iter().map(lease))?;
     for (name, items) in buckets {
         file.bucket(name, items.iter().cloned())?;
     }
@@ -178,7 +183,6 @@ fn small_buckets(view: &View, (index, term): (u64, u64)) -> SmallBuckets {
     ];
     let mut buckets: SmallBuckets = vec![
         (schema::META_BUCKET, meta),
-        (schema::LEASE_BUCKET, view.leases().map(|found| lease(found.record())).collect()),
         (schema::AUTH_BUCKET, auth),
         (schema::USERS_BUCKET, access.users().iter().map(user).collect()),
         (schema::ROLES_BUCKET, access.roles().iter().map(role).collect()),

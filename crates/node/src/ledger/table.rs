@@ -145,7 +145,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "translations",
         noun: "the memory for JSON responses",
-        counts: "Responses of etcd's JSON gateway above 16 KiB, at up to twice their size in gRPC. None waits for more than half of the limit.",
+        counts: "Responses of etcd's JSON gateway above 16 KiB. One needs eight times its size in gRPC until its JSON is there. None waits for more than half of the limit.",
         bound: Bound::AnswerMemory,
         reserves: BRIEF,
         least: 1,
@@ -199,7 +199,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "snapshots",
         noun: "concurrent snapshots",
-        counts: "Backups that are being downloaded",
+        counts: "Backups that are being downloaded. Each takes 1 MiB or a few of its largest values, 16 bytes for each row, and 64 for each lease.",
         bound: Bound::Count(2),
         reserves: Reserves { administrators: 8, ..NONE },
         least: 1,

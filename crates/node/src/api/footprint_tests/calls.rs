@@ -1,6 +1,7 @@
 //! A call whose client does not read holds no more than the ledger charges for it. Every route and method is tried.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Request;
@@ -20,6 +21,7 @@ use crate::api::grpc::all_methods;
 use crate::api::http::all_routes;
 use crate::api::http::tests::TestServer;
 use crate::kv::Action;
+use crate::kv::internal::{FOOTPRINT_LEVEL, changes_after};
 use crate::ledger::Resource;
 use crate::service::Permit;
 use crate::types::LeaseId;
@@ -30,6 +32,8 @@ const STREAMS: usize = 8;
 /// The manual allows a response of 16 KiB and a delivery of a watch to each stream without a share, and 64 KiB to the connection.
 /// With the larger size, that leaves less than four bytes for each key.
 const UNCHARGED_BYTES: i64 = 512 << 10;
+/// A call may go on building after its head, so one low sample proves nothing.
+const CALM_SAMPLES: usize = 10;
 const PATIENCE: Duration = Duration::from_secs(30);
 const LEASE: LeaseId = LeaseId(1);
 
@@ -142,6 +146,7 @@ async fn fill(server: &TestServer, prefix: &str, count: usize, lease: LeaseId) {
 }
 
 async fn prepare(server: &TestServer, count: usize) {
+    Arc::make_mut(&mut server.replica.status.write().unwrap().configuration).feature_level = FOOTPRINT_LEVEL;
     fill(server, "gone/", count, LeaseId::NONE).await;
     write(server, txn([crate::kv::Op::Delete(crate::kv::Keys::prefix(b"gone/"))])).await;
     for id in 1..=count as u64 {
@@ -152,10 +157,20 @@ async fn prepare(server: &TestServer, count: usize) {
 
 async fn until(mut is_met: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + PATIENCE;
-    while !is_met() && Instant::now() < deadline {
+    while !is_met() {
+        if Instant::now() > deadline {
+            return false;
+        }
         sleep(Duration::from_millis(2)).await;
     }
-    is_met()
+    true
+}
+
+/// What the manual says that both slots for backups take.
+fn backup_slots_bytes(server: &TestServer) -> i64 {
+    let view = server.service.handle().unwrap().store().unwrap().view();
+    let (rows, leases) = (changes_after(&view, view.compact_revision()), view.leases().count() as u64);
+    2 * ((1 << 20) + 16 * rows + 64 * leases).cast_signed()
 }
 
 /// Returns what the calls hold beyond their charges, if that stays too much.
@@ -194,12 +209,15 @@ async fn excess(server: &TestServer, meter: &Meter, probe: &Probe) -> Option<i64
             unread[0]
         );
     }
-    // A backup's list of rows is paid for by the keys, which have room for their deletion.
-    let rows = server.service.handle().unwrap().store().unwrap().len();
     let prepaid =
-        if probe.name.to_lowercase().ends_with("snapshot") { 100 * i64::try_from(rows).unwrap() } else { 0 };
+        if probe.name.to_lowercase().ends_with("snapshot") { backup_slots_bytes(server) } else { 0 };
     let excess = || uncharged() - before - prepaid;
-    let found = (!until(|| excess() <= UNCHARGED_BYTES).await).then(excess);
+    let mut calm = 0;
+    let has_settled = until(|| {
+        calm = if excess() <= UNCHARGED_BYTES { calm + 1 } else { 0 };
+        calm >= CALM_SAMPLES
+    });
+    let found = (!has_settled.await).then(excess);
     connection.abort();
     drop((calls, unread, client));
     let ledger = &server.service.ledger;

@@ -86,7 +86,10 @@ impl LargeList {
         let json = self.answers.translate(run.freeze()).await?;
         let keys = json.strip_prefix(self.list.before_keys).and_then(|json| json.strip_suffix(AFTER_KEYS));
         let before = if std::mem::replace(&mut self.has_begun, true) { b"," } else { self.list.before_keys };
-        Ok(Some(([before, keys.ok_or_else(malformed)?].concat().into(), share)))
+        let json = [before, keys.ok_or_else(malformed)?].concat();
+        // The next keys, which wait in the buffer, count too.
+        let share = self.answers.settle(share, json.len() + self.answers.buffer.capacity() + RUN_BYTES);
+        Ok(Some((json.into(), share)))
     }
 
     async fn end(mut self) -> Result<Vec<u8>, Status> {

@@ -39,8 +39,8 @@ use crate::ledger::{Holder, Resource, Share};
 use crate::service::{Permit, RequestClass, RouteNeed, Service};
 use crate::traffic::RequestTrace;
 
-/// The message and its JSON.
-const TRANSLATION_COPIES: usize = 2;
+/// The message and its JSON, which the names of the fields make up to seven times as long.
+const TRANSLATION_COPIES: usize = 8;
 /// A larger message becomes JSON off the I/O threads.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 const LINES_PER_TURN: u64 = 8;
@@ -318,15 +318,10 @@ impl Answers {
     async fn next(&mut self) -> Result<Option<(Vec<u8>, Share)>, Status> {
         loop {
             if let Some(message) = self.whole().await? {
-                let (mut json, mut share) =
-                    (self.translate(message).await?, self.share.take().unwrap_or_default());
+                let mut json = self.translate(message).await?;
                 json.shrink_to_fit();
-                share.shrink_to(json.len());
-                // What a very large one has beyond its share keeps the next from beginning.
-                let budget = self.service.budget(Resource::Translations);
-                if json.len() > budget.bound() / 2 && share.amount() > 0 {
-                    share.merge(budget.overdraw(self.permit.holder(), json.len() - share.amount()));
-                }
+                let share = self.share.take().unwrap_or_default();
+                let share = self.settle(share, json.len());
                 return Ok(Some((json, share)));
             }
             if !self.receive().await? {
@@ -354,6 +349,16 @@ impl Answers {
         let share = budget.acquire(self.permit.holder(), bytes, deadline).await;
         // Not "too many requests", after which a client would repeat a write that has happened.
         share.map_err(|error| Status::unavailable(error.detail))
+    }
+
+    /// Makes `share` that of the finished JSON. What that has beyond it keeps the next translation from beginning.
+    fn settle(&self, mut share: Share, json_bytes: usize) -> Share {
+        share.shrink_to(json_bytes);
+        if json_bytes > share.amount().max(SMALL_BYTES) {
+            let budget = self.service.budget(Resource::Translations);
+            share.merge(budget.overdraw(self.permit.holder(), json_bytes - share.amount()));
+        }
+        share
     }
 
     /// The next message, once all of it has come.
@@ -389,7 +394,7 @@ impl Answers {
         }
         // It may be the result of a write or the changes of a watch, so it is not given up easily.
         let deadline = Instant::now() + TRANSLATION_TIMEOUT;
-        let bytes = TRANSLATION_COPIES * message.len();
+        let bytes = 2 * message.len();
         self.service
             .keys()
             .run_large_read(&self.permit, bytes, deadline, move |_| Some(to_json(&kind, &message)))
