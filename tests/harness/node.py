@@ -24,13 +24,13 @@ class NodeProcess:
     def __repr__(self) -> str:
         return self.name
 
-    def serve_flags(self, listed: Sequence["NodeProcess"]) -> list[str]:
+    def serve_flags(self, listed: Sequence[NodeProcess]) -> list[str]:
         """Returns the addresses for `kuberaft serve`, with an initial cluster unless `listed` is empty."""
         flags = [f"--client-addr={self.client_addr}", f"--peer-addr={self.peer_addr}"]
         cluster = ",".join(f"{node.name}/{node.peer_addr}" for node in listed)
         return [*flags, f"--initial-cluster={cluster}"] if listed else flags
 
-    def etcd_flags(self, listed: Sequence["NodeProcess"]) -> list[str]:
+    def etcd_flags(self, listed: Sequence[NodeProcess]) -> list[str]:
         """Returns the addresses and the initial cluster for `kuberaft etcd`, and the flag for a readable log."""
         cluster = ",".join(f"{node.name}=http://{node.peer_addr}" for node in listed)
         return [f"--listen-client-urls=http://{self.client_addr}", f"--advertise-client-urls=http://{self.client_addr}",

@@ -5,14 +5,11 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from . import Failed
 
-T = TypeVar("T")
 
-
-def poll(attempt: Callable[[], T | None], timeout_s: float, pause_s: float | None = None) -> T | None:
+def poll[T](attempt: Callable[[], T | None], timeout_s: float, pause_s: float | None = None) -> T | None:
     """Returns the first result that is true, or None after the timeout. By default, pauses start short and grow."""
     deadline = time.monotonic() + timeout_s
     backoff_s = 0.01
@@ -24,7 +21,7 @@ def poll(attempt: Callable[[], T | None], timeout_s: float, pause_s: float | Non
     return result
 
 
-def until(what: str, attempt: Callable[[], T | None], timeout_s: float = 120, *, pause_s: float | None = None,
+def until[T](what: str, attempt: Callable[[], T | None], timeout_s: float = 120, *, pause_s: float | None = None,
           retry: tuple[type[Exception], ...] = (), check: Callable[[], object] = lambda: None,
           why: Callable[[], object] | None = None) -> T:
     """Like `poll`, but raises `Failed` after the timeout, with the result of `why` or else the last error.

@@ -58,13 +58,13 @@ class History:
             apply(state, write)
         return state
 
-    def until(self, revision: int) -> "History":
+    def until(self, revision: int) -> History:
         """Returns a copy that ends at this revision."""
         writes = [write for write in self.writes if write.revision <= revision]
         auth = {after: on for after, on in self.auth.items() if after <= revision}
         return History(self.cluster_id, writes, auth, self.ancestors)
 
-    def possible_at(self, time_us: int) -> list["History"]:
+    def possible_at(self, time_us: int) -> list[History]:
         """Returns a copy with what was acknowledged by this time, and another if a write was under way."""
         acknowledged = max((write.revision for write in self.writes if write.acknowledged_us <= time_us), default=0)
         under_way = [write.revision for write in self.writes if write.sent_us < time_us < write.acknowledged_us]

@@ -36,7 +36,7 @@ class Mode(Enum):
 
 class Flags(NamedTuple):
     # The members of --initial-cluster.
-    listed: tuple["Node", ...]
+    listed: tuple[Node, ...]
     # Whether the node was set up to join an existing cluster.
     joins: bool = False
     # The variables that make it follow another cluster.

@@ -88,7 +88,7 @@ class Plan(NamedTuple):
         return json.dumps(self)
 
     @classmethod
-    def from_json(cls, text: str) -> "Plan":
+    def from_json(cls, text: str) -> Plan:
         return cls(*json.loads(text))
 
 

@@ -30,7 +30,7 @@ class Request(NamedTuple):
     # Whether more of the body follows.
     is_open: bool = False
 
-    def having(self, headers: dict[str, str]) -> "Request":
+    def having(self, headers: dict[str, str]) -> Request:
         return self._replace(headers=self.headers | headers)
 
 
@@ -154,7 +154,7 @@ class WebSocket(Http1):
 
 
 class Stream(Exchange):
-    def __init__(self, connection: "Http2", number: int) -> None:
+    def __init__(self, connection: Http2, number: int) -> None:
         self.connection, self.number, self.window = connection, number, connection.initial_window
         self.headers: dict[str, str] = {}
         self.received = bytearray()

@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from harness import ROOT, Failed
 from harness.commands import output, tool
@@ -30,8 +30,6 @@ HELMS = ("helm", "helm4")
 TODAY = "today"
 RELEASED = "released"
 RECORDING = "*/*-chart.tsv"
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 class Run(NamedTuple):
@@ -44,7 +42,7 @@ class Run(NamedTuple):
 Recording = dict[tuple[str, str], list[tuple[str, Outcome]]]
 
 
-def in_parallel(work: Callable[[T], R], items: Iterable[T]) -> list[R]:
+def in_parallel[T, R](work: Callable[[T], R], items: Iterable[T]) -> list[R]:
     # Helm often waits for the API server.
     pool = ThreadPoolExecutor(2 * len(os.sched_getaffinity(0)))
     try:
