@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::access::state::DELTA_LEVEL;
-use super::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
+use super::access::{ACCESS_LEVEL, AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
 use super::codec::AccessDelta;
 use super::forgotten::may_be_forgotten;
 use super::machine::Terms;
@@ -19,7 +19,7 @@ use crate::types::{FeatureLevel, LogIndex, LogTime, Revision};
 pub struct Submission {
     /// Who asks. `None` in the encodings from before access control, which members also use for their own upkeep.
     pub principal: Option<Principal>,
-    /// Keys whose previous values the client gets back. It must be allowed to read them.
+    /// Keys whose previous values the client gets back. It must be allowed to read them. They are encoded only with a principal.
     pub shown: Vec<Keys>,
     /// What to do.
     pub work: Work,
@@ -162,8 +162,9 @@ impl Store {
                 let was_full = self.is_full();
                 let payer = self.payer(level, submission.principal.as_ref());
                 let outcome_kind = OutcomeKind::of_write(level, bound);
-                let terms =
-                    Terms { level, payer, outcome_kind, shows_previous: !submission.shown.is_empty() };
+                // Below that level, an entry cannot say what is shown.
+                let shows_previous = !submission.shown.is_empty() || level < ACCESS_LEVEL;
+                let terms = Terms { level, payer, outcome_kind, shows_previous };
                 self.execute_for(terms, at, time, command, changes).map_err(|error| match error {
                     // The store had room, so it was a tenant's quota.
                     SubmitError::Txn(TxnError::QuotaExceeded) if !was_full => denied(AccessError::OverQuota),

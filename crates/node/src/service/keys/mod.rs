@@ -86,7 +86,9 @@ impl KeyOps {
         let level =
             if matches!(command.action, Action::Compact(_)) { AuditLevel::Admin } else { AuditLevel::Writes };
         // An entry without a principal counts as anonymous, except for a compaction, which then counts as a member's.
-        let is_named = permit.principal != Principal::Anonymous || level == AuditLevel::Admin;
+        // Nor does it say what is shown, and a large delete returns its rows only if they are.
+        let is_named =
+            permit.principal != Principal::Anonymous || level == AuditLevel::Admin || !shown.is_empty();
         let is_named = is_named && self.local.handle()?.feature_level() >= ACCESS_LEVEL;
         let submission = Submission {
             principal: is_named.then(|| permit.principal.clone()),

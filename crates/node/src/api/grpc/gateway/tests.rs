@@ -1,10 +1,16 @@
 //! Requests as curl and Patroni send them, on a connection of their own.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::api::http::tests::{Reply, TestServer};
+use crate::kv::internal::FOOTPRINT_LEVEL;
+use crate::kv::{Action, Op, Txn};
+use crate::service::Permit;
+use crate::types::{FeatureLevel, LeaseId};
 
 /// As curl sends it, with the type of a form.
 async fn call(server: &TestServer, path: &str, message: &Value) -> Reply {
@@ -177,6 +183,31 @@ async fn a_large_response_is_translated_whole() {
     let value = "AAAA".repeat(100_000);
     ask(&server, "kv/put", &json!({"key": "YQ==", "value": value})).await;
     assert!(ask(&server, "kv/range", &json!({"key": "YQ=="})).await.0["kvs"][0]["value"] == value);
+}
+
+/// Apply keeps the rows of so large a delete only if its entry says that they are shown.
+#[tokio::test]
+async fn a_large_delete_of_an_anonymous_client_returns_the_previous_values() {
+    const KEYS: u32 = 1 << 16;
+    for level in [FeatureLevel(0), FOOTPRINT_LEVEL] {
+        let server = TestServer::start().await;
+        Arc::make_mut(&mut server.replica.status.write().unwrap().configuration).feature_level = level;
+        for first in (0..KEYS).step_by(128) {
+            let put = |number| Op::Put {
+                key: format!("a{number}").into(),
+                value: Some("".into()),
+                lease: Some(LeaseId::NONE),
+            };
+            let txn =
+                Action::from(Txn { success: (first..first + 128).map(put).collect(), ..Txn::default() });
+            let deadline = server.service.time(tokio::time::Instant::now(), None).deadline();
+            server.service.keys().write(&Permit::default(), txn.into(), deadline).await.unwrap();
+        }
+        let reply =
+            call(&server, "kv/deleterange", &json!({"key": "YQ==", "range_end": "Yg==", "prev_kv": true}))
+                .await;
+        assert_eq!(reply.text().matches("\"version\"").count(), KEYS as usize);
+    }
 }
 
 #[tokio::test]
