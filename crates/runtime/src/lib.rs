@@ -9,6 +9,7 @@ mod driver;
 mod holds;
 mod listener;
 mod member_urls;
+mod resident;
 mod stale_readers;
 mod supervision;
 mod time_slice;
@@ -22,6 +23,7 @@ pub mod internal {
     pub use crate::holds::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
     pub use crate::listener::PortListener;
     pub use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
+    pub use crate::resident::resident_bytes;
     pub use crate::stale_readers::StaleReaders;
     pub use crate::turn_waker::TurnWaker;
 

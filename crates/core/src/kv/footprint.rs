@@ -130,7 +130,7 @@ impl View {
 
     /// What the state and all old state may take together: half as much again as the memory quota.
     pub(super) fn all_states_bytes_max(&self) -> u64 {
-        self.quota_or_default().saturating_add(self.margin_bytes())
+        self.memory_quota_or_default().saturating_add(self.margin_bytes())
     }
 
     /// What slow clients may keep of rows that the state no longer has. They get the room that the state leaves, so that a
@@ -143,10 +143,12 @@ impl View {
     }
 
     fn margin_bytes(&self) -> u64 {
-        (self.quota_or_default() / 2).max(MARGIN_BYTES_MIN)
+        (self.memory_quota_or_default() / 2).max(MARGIN_BYTES_MIN)
     }
 
-    fn quota_or_default(&self) -> u64 {
+    /// The memory quota, or its default until a leader has set one.
+    #[must_use]
+    pub fn memory_quota_or_default(&self) -> u64 {
         self.memory_quota().map_or(UNSET_QUOTA_BYTES, |quota| quota.bytes)
     }
 }

@@ -25,6 +25,7 @@ pub use super::limits::{
 pub use super::outcomes::tables::PINNED_LEVEL;
 pub use super::quota::{MEMORY_QUOTA_LEVEL, keeps_history};
 pub use super::record::{LeaseOwner, OwnerRecord, StateRecord};
+pub use super::relocation::Relocation;
 pub use super::row::{
     compressed_stub, expanded_len, is_compressed, stored_len, stored_value, with_stored_value,
 };

@@ -28,6 +28,7 @@ mod outcomes;
 mod quota;
 mod range;
 mod record;
+mod relocation;
 mod retry;
 mod row;
 mod rules;

@@ -418,6 +418,19 @@ impl View {
         change
     }
 
+    /// Replaces `row`, the newest of its key, with a copy. Returns false if anybody but the caller, the index and its lease has it.
+    pub(super) fn relocate(&mut self, row: &Row) -> bool {
+        let owners = 2 + usize::from(self.lease(row.lease()).is_some());
+        // Another view shares whole nodes. It counts as an owner only here, once the node has been copied for this change.
+        let copy = self.keys.update(row.key(), |newest| {
+            (newest.owners() == owners).then(|| {
+                *newest = newest.copied();
+                newest.clone()
+            })
+        });
+        copy.flatten().inspect(|copy| self.leases.follow(copy, None)).is_some()
+    }
+
     /// Adds a change to the history, unless it is compacted.
     pub(super) fn remember(&mut self, change: RowChange) {
         if change.row.mod_revision() >= self.compact_revision() {

@@ -15,9 +15,9 @@ use super::turn::Completion;
 use super::{BatchChanges, SharedStore, StoreGuard};
 use crate::kv::access::{AccessChange, AccessError};
 use crate::kv::internal::{
-    ApplyHold, ClockReading, EntryError, EntryFrames, GIVE_UP_DISK_AFTER, StateMachine, StateRecord,
-    SubmitError, SubmitResult, ValueCache, ValueError, ValueFault, bound_of, decode_entry, holds_previous,
-    mark_time, release_previous, stored_bytes, time_of,
+    ApplyHold, ClockReading, EntryError, EntryFrames, GIVE_UP_DISK_AFTER, Relocation, StateMachine,
+    StateRecord, SubmitError, SubmitResult, ValueCache, ValueError, ValueFault, bound_of, decode_entry,
+    holds_previous, mark_time, release_previous, stored_bytes, time_of,
 };
 use crate::kv::{self, Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
 use crate::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
@@ -221,6 +221,13 @@ impl Apply {
     /// Frees some memory of what a compaction made the store forget. False if there is no more to do.
     pub fn sweep(&mut self) -> bool {
         self.store.change(|store| sweep(store, SWEEPS))
+    }
+
+    /// Takes a step of `pass`. Returns false after its last one.
+    pub fn relocate(&mut self, pass: &mut Relocation) -> bool {
+        let has_more = self.store.change(|store| pass.step(store));
+        pass.free_vacated();
+        has_more
     }
 
     /// The state, to look at for a moment: apply waits meanwhile.

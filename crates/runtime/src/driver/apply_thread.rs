@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::checkpoint::ChangesIn;
 use super::core_thread::CoreSender;
+use super::defragmenter::Defragmenter;
 use super::messages::{Callers, Completion};
 use super::observe::CoreReport;
 use super::repair_thread::locked;
@@ -56,25 +57,26 @@ pub(super) struct Applier {
     outlets: ApplyOutlets,
     metrics: Metrics,
     history: HistoryWatch,
+    defragmenter: Defragmenter,
     is_full: [bool; 2],
     access_index: LogIndex,
     waiting: IntGauge,
     meter: MutexMeter,
 }
 
-/// An idle node frees what a compaction has left, until a job comes. A busy node frees a little with each batch.
+/// An idle node frees what a compaction has left and closes the holes, until a job comes. A busy node does a little with each batch.
 fn next_job(
     applier: &Mutex<Applier>,
     jobs: &Receiver<ApplyJob<Callers>>,
 ) -> Result<ApplyJob<Callers>, RecvError> {
-    let is_swept = locked(applier).apply.store().is_swept();
-    if !is_swept && let Ok(job) = jobs.recv_timeout(IDLE_AFTER) {
+    let is_tidy = locked(applier).is_tidy();
+    if !is_tidy && let Ok(job) = jobs.recv_timeout(IDLE_AFTER) {
         return Ok(job);
     }
     loop {
         match jobs.try_recv() {
             Ok(job) => return Ok(job),
-            Err(_) if !is_swept && locked(applier).apply.sweep() => {}
+            Err(_) if !is_tidy && locked(applier).tidy() => {}
             Err(_) => return jobs.recv(),
         }
     }
@@ -218,7 +220,23 @@ impl Applier {
         outlets.stamps.note(stamp(&apply));
         let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
         let (history, meter) = (HistoryWatch::new(metrics), MutexMeter::new(metrics, "store"));
-        Self { apply, outlets, metrics: metrics.clone(), history, is_full, access_index, waiting, meter }
+        let (metrics, defragmenter) = (metrics.clone(), Defragmenter::new());
+        Self { apply, outlets, metrics, history, defragmenter, is_full, access_index, waiting, meter }
+    }
+
+    fn is_tidy(&self) -> bool {
+        self.apply.store().is_swept() && !self.defragmenter.is_running()
+    }
+
+    /// Does a fraction of a millisecond of work on the memory. Returns false if there is no more to do.
+    fn tidy(&mut self) -> bool {
+        self.apply.sweep() || self.defragment(&[])
+    }
+
+    fn defragment(&mut self, written: &[StateRecord]) -> bool {
+        self.defragmenter.observe(&self.apply.store(), Instant::now());
+        self.defragmenter.is_running()
+            && self.defragmenter.advance(&mut self.apply, written.iter().map(StateRecord::footprint).sum())
     }
 
     /// Returns whether [`Applier::do_light`] would finish `job` without waiting for anything.
@@ -352,6 +370,7 @@ pub(super) fn run(
         if done.send(applier.respond(job, &mut out)).is_err() {
             break;
         }
+        applier.defragment(&out.changes);
         // The checkpoint may be waiting for the disk.
         beat.waits();
         if !applier.pass_on(out) {

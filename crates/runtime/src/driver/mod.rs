@@ -20,6 +20,7 @@ mod checkpoint;
 mod clock;
 mod core_inputs;
 mod core_thread;
+mod defragmenter;
 mod doorbell;
 mod events;
 mod gathering;

@@ -30,6 +30,7 @@ use crate::types::{LeaseId, Revision, RowRevision};
 #[derive(Clone)]
 pub struct Row(ThinArc<RowHead, u8>);
 
+#[derive(Clone)]
 enum RowHead {
     /// The revision is inverted, so that zero can mark the other variant and the head keeps its 16 bytes.
     Inline { digest: u64, inverted_main: NonZeroU64 },
@@ -152,6 +153,16 @@ impl Row {
             None => RowHead::Shared(StoredValue::new(digest, main, (0, 0), None)),
         };
         Self(ThinArc::from_header_and_slice(head, bytes))
+    }
+
+    /// An equal row in an allocation of its own. A stub shares its stored value.
+    pub(super) fn copied(&self) -> Self {
+        Self(ThinArc::from_header_and_slice(self.0.header.header.clone(), self.bytes()))
+    }
+
+    /// How many clones share its memory, with this one.
+    pub(super) fn owners(&self) -> usize {
+        ThinArc::strong_count(&self.0)
     }
 
     /// What [`Row::encode`] appends, in bytes.
