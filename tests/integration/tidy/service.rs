@@ -12,6 +12,7 @@ const LAYERS: &[&str] = &[
     "oversight",
     "explain",
     "permit",
+    "old_state",
     "local",
     "meters",
     "charges",

@@ -123,6 +123,15 @@ impl ConnectionAccount {
         charge.grow_to(bytes).map(|()| charge)
     }
 
+    /// As [`ConnectionAccount::charge_stream`], for a call that waits for a lock or an election.
+    pub(crate) fn charge_wait(self: &Arc<Self>, bytes: usize) -> Result<StreamCharge, RequestError> {
+        // A client with a session and one lock is not what fills the memory.
+        if self.balance().used[STREAMS] + bytes > 2 * FREE_BYTES {
+            self.ledger.of(Resource::Streams).check_room_for_wait(&self.owner())?;
+        }
+        self.charge_stream(bytes)
+    }
+
     /// Sets what the connection's buffers hold. Those bytes cannot be refused any more, so without room for them the
     /// connection is closed.
     pub(crate) fn charge_messages(self: &Arc<Self>, bytes: usize) {

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::pools::{Amounts, Pool, Pools};
-use super::total::{Total, resident_bytes, resident_bytes_max};
+use super::total::{Total, resident_bytes_max};
 use super::{Holder, Resource};
 use crate::metrics::{Histogram, Metrics, MutexMeter};
 use crate::request_error::{ErrorCode, RequestError};
@@ -141,6 +141,18 @@ impl Budget {
     }
 
     /// Whether this resource takes memory, and clients hold too much of that in total.
+    pub(super) fn is_critical(&self) -> bool {
+        self.0.total.is_critical()
+    }
+
+    /// Refuses a call that may wait for hours if that would use up what is left for requests.
+    pub(super) fn check_room_for_wait(&self, holder: &Holder) -> Result<(), RequestError> {
+        if self.is_calm() || self.book().pools.has_room_for_wait(holder) {
+            return Ok(());
+        }
+        Err(self.refusal(holder))
+    }
+
     pub(super) fn is_short(&self) -> bool {
         self.0.total.is_exceeded() && self.0.resource.unit_bytes() > 0
     }
@@ -266,7 +278,7 @@ impl Budget {
 
     /// Whether the process has so much memory that clients get less.
     pub(crate) fn is_resident_high(&self, least_bytes: usize) -> bool {
-        resident_bytes()
+        kuberaft_runtime::internal::resident_bytes()
             .is_some_and(|resident| resident > resident_bytes_max(self.0.total.limit()).max(least_bytes))
     }
 
@@ -279,6 +291,10 @@ impl Budget {
     pub(crate) fn held_and_room(&self, holder: &Holder) -> (usize, usize) {
         let pools = &self.book().pools;
         (pools.held_by(holder).total(), pools.room_for(holder))
+    }
+
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.book().queues.values().any(|queue| !queue.is_empty())
     }
 
     /// How often somebody had to wait so far.

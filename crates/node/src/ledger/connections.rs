@@ -97,15 +97,17 @@ impl PortConnections {
         account: Arc<ConnectionAccount>,
         idle: Arc<dyn Idle>,
     ) -> PortSlot {
-        // Without authentication, a busy connection is never closed, so a lower limit could keep everyone out.
-        let is_held_back = self.budget.is_short() && account.owner() == Holder::Strangers;
+        // Without authentication, every connection is a client of its own. A busy one is closed only to save the process.
+        let has_auth = account.owner() == Holder::Strangers;
+        let sheds = !has_auth && self.budget.is_critical();
+        let is_held_back = sheds || has_auth && self.budget.is_short();
         let max = if is_held_back { self.count().max(SHORTAGE_CONNECTIONS).min(self.max) } else { self.max };
         loop {
             let freed = self.freed.notified();
             if self.count() < max {
                 break;
             }
-            self.make_room(max);
+            self.make_room(max, sheds);
             let _ = timeout(LOOK_INTERVAL, freed).await;
         }
         let (id, share) = (account.id(), self.budget.overdraw(&Holder::default(), 1));
@@ -113,18 +115,21 @@ impl PortConnections {
         PortSlot { port: Arc::clone(self), id }
     }
 
-    fn make_room(&self, max: usize) {
+    /// If it `sheds`, it also closes a client's only connection in the middle of a request, but none that has just come.
+    fn make_room(&self, max: usize, sheds: bool) {
         let open = self.open();
         if open.len() < max || open.values().any(|connection| connection.account.is_closing()) {
             return;
         }
-        let mut owners: Vec<_> = open
-            .values()
+        let mut candidates: Vec<_> =
+            open.values().filter(|it| !sheds || it.opened.elapsed() >= GRACE).collect();
+        let mut owners: Vec<_> = candidates
+            .iter()
             .map(|connection| (connection.account.owner(), connection.idle.idle_since()))
             .collect();
-        let mut candidates: Vec<_> = open.values().collect();
         for _ in 0..(max / BATCH_PARTS).max(1) {
-            let Some(mut at) = choose_victim(&owners) else { return };
+            let newest = owners.len().checked_sub(1).filter(|_| sheds);
+            let Some(mut at) = choose_victim(&owners).or(newest) else { return };
             let held_by = |owner: &Holder| owners.iter().filter(|(other, _)| other == owner).count();
             // The connections of one client's burst would otherwise close each other before their first request is read.
             // Waiting for them would slow down all new clients, so a user who has more makes room.

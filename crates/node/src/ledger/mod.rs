@@ -30,7 +30,6 @@ use crate::settings::ServiceSettings;
 use account::StrangerAccounts;
 use budget::Usage;
 use total::Total;
-pub(crate) use total::resident_bytes;
 
 /// The budgets of one member.
 pub(crate) struct Ledger {

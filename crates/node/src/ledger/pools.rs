@@ -122,6 +122,15 @@ impl Pools {
         }
     }
 
+    /// Waits leave the last holder's part of the reserve to requests. Without authentication, one client is many holders.
+    pub(super) fn has_room_for_wait(&self, holder: &Holder) -> bool {
+        let reserve = self.sizes.of(Pool::Reserve);
+        holder.is_administrator()
+            || *holder == Holder::Strangers
+            || self.room(holder, Pool::Common) >= SMALL_REQUEST_BYTES
+            || self.used.of(Pool::Reserve) < reserve - reserve / RESERVE_SHARES
+    }
+
     /// The most that `holder` could take now.
     pub(super) fn room_for(&self, holder: &Holder) -> usize {
         POOLS.into_iter().map(|pool| self.room(holder, pool)).max().unwrap_or(0)

@@ -154,7 +154,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "watch_streams",
         noun: "watch streams",
-        counts: "Watch streams, and calls that wait for a lock or observe an election",
+        counts: "Watch streams, and calls that wait for a lock or observe an election. Over HTTP/2, `streams` usually ends first.",
         bound: Bound::Count(100_000),
         reserves: LASTING,
         least: 1,

@@ -8,6 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use kuberaft_runtime::internal::resident_bytes;
+
 use crate::settings::ServiceSettings;
 
 /// What the flags give at a memory limit of 1 GiB. Smaller flags must not lower the limits that have no flag.
@@ -34,12 +36,6 @@ pub(super) fn exceeds(used: usize, limit: usize, resident: impl FnOnce() -> usiz
     used > limit || used > limit / 2 && resident() / 9 > limit / 4
 }
 
-pub(crate) fn resident_bytes() -> Option<usize> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace().next()?.parse::<usize>().ok()?.checked_mul(1 << 10)
-}
-
 impl Total {
     /// Leaves room for any one resource to be full, next to the others' normal use.
     pub(super) fn resize(&self, settings: &ServiceSettings, stream_memory_bytes: usize) {
@@ -62,10 +58,17 @@ impl Total {
     }
 
     pub(super) fn is_exceeded(&self) -> bool {
-        exceeds(self.used(), self.limit(), || {
-            let mut sample = self.resident.lock().unwrap_or_else(PoisonError::into_inner);
-            sample.take_if(|(taken, _)| taken.elapsed() > SAMPLE_INTERVAL);
-            sample.get_or_insert_with(|| (Instant::now(), resident_bytes().unwrap_or(0))).1
-        })
+        exceeds(self.used(), self.limit(), || self.resident())
+    }
+
+    /// Whether clients hold more than the whole limit, and the process has no memory to spare for that.
+    pub(super) fn is_critical(&self) -> bool {
+        self.used() > self.limit() && self.resident() > resident_bytes_max(self.limit())
+    }
+
+    fn resident(&self) -> usize {
+        let mut sample = self.resident.lock().unwrap_or_else(PoisonError::into_inner);
+        sample.take_if(|(taken, _)| taken.elapsed() > SAMPLE_INTERVAL);
+        sample.get_or_insert_with(|| (Instant::now(), resident_bytes().unwrap_or(0))).1
     }
 }

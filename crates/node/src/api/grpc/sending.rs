@@ -5,6 +5,7 @@
 //! Then they are old state, and the message ends if that takes too much.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
@@ -17,17 +18,40 @@ use prost::Message;
 use smallvec::SmallVec;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::Call;
 use super::late::{KeptRows, LateMessage, PIECE_BYTES};
 use crate::kv::Row;
+use crate::ledger::Resource;
 use crate::service::{ErrorCode, Hold, Permit, RequestError, Service, Share};
 use crate::time_slice::in_background;
 
 /// A message with more rows is put together off the I/O threads. So many take a few milliseconds.
 const INLINE_ROWS_MAX: usize = 1 << 15;
+
+/// How long a watcher may take nothing while others wait for its memory. It is less than the time that they wait.
+const WATCH_PATIENCE: Duration = Duration::from_secs(2);
+
+/// What a message is sent as.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Delivery {
+    /// The response to a write cannot be had again, so it is given up only with its connection.
+    Response,
+    /// A watcher resumes where it was, and loses nothing.
+    Changes,
+}
+
+impl Delivery {
+    /// What a message may have without a share.
+    fn free_bytes(self) -> usize {
+        match self {
+            Self::Response => super::SMALL_BYTES,
+            Self::Changes => super::watch::FREE_BYTES,
+        }
+    }
+}
 
 /// An error resets the stream. That is the only way to end it within a message.
 pub(super) type BodyFrame = Result<Frame<Bytes>, RequestError>;
@@ -68,14 +92,14 @@ impl Call {
         message: LateMessage,
         deadline: Instant,
     ) -> Result<Response<Body>, RequestError> {
-        Ok(response(self.frames(message, super::SMALL_BYTES, deadline).await?.chain(trailers(None))))
+        Ok(response(self.frames(message, Delivery::Response, deadline).await?.chain(trailers(None))))
     }
 
-    /// The frames of a message. One above `free_bytes` waits for memory, until `deadline` at most.
+    /// The frames of a message. A large one waits for memory, until `deadline` at most.
     pub(super) async fn frames(
         &self,
         mut message: LateMessage,
-        free_bytes: usize,
+        delivery: Delivery,
         deadline: Instant,
     ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, RequestError> {
         let permit = &self.permit;
@@ -83,7 +107,7 @@ impl Call {
             self.service.keys().load_values(permit, message.window(), deadline).await?;
         }
         // Values from the disk share no memory with the store, so only a few are free.
-        if message.size_bytes() <= free_bytes && message.take_all_cached() {
+        if message.size_bytes() <= delivery.free_bytes() && message.take_all_cached() {
             // Encoded at once, so that a client that does not read keeps no rows, and no list of them.
             let pieces: SmallVec<Bytes, 1> = message.collect();
             return Ok(Either::Left(stream::iter(pieces.into_iter().map(|piece| Ok(Frame::data(piece))))));
@@ -101,7 +125,8 @@ impl Call {
         self.service.keys().load_values(permit, message.window(), deadline).await?;
         let (frames_in, mut frames) = mpsc::channel(1);
         // A body is not polled while its client does not read, so only a task can release the rows then.
-        let feeding = feed(Arc::clone(&self.service), permit.clone(), (message, hold), share, frames_in);
+        let feeding =
+            feed(Arc::clone(&self.service), permit.clone(), (message, hold, delivery), share, frames_in);
         tokio::spawn(self.service.meters().payer(permit).run(feeding));
         Ok(Either::Right(stream::poll_fn(move |cx| frames.poll_recv(cx))))
     }
@@ -110,7 +135,7 @@ impl Call {
 async fn feed(
     service: Arc<Service>,
     permit: Permit,
-    message: (LateMessage, Hold),
+    message: (LateMessage, Hold, Delivery),
     share: Share,
     frames: mpsc::Sender<BodyFrame>,
 ) {
@@ -123,11 +148,11 @@ async fn feed(
 async fn send_all(
     service: &Service,
     permit: &Permit,
-    (mut message, mut hold): (LateMessage, Hold),
+    (mut message, mut hold, delivery): (LateMessage, Hold, Delivery),
     frames: &mpsc::Sender<BodyFrame>,
 ) -> Result<(), RequestError> {
     let mut piece = Bytes::new();
-    loop {
+    let detail = loop {
         tokio::select! {
             biased;
             room = frames.reserve() => {
@@ -143,12 +168,22 @@ async fn send_all(
                 room.send(Ok(Frame::data(piece.split_to(piece.len().min(2 * PIECE_BYTES)))));
             }
             () = hold.ended() => {
-                // Nobody else may have its million rows, and freeing them takes too long for an I/O thread.
-                spawn_blocking(move || drop(message));
-                let detail = "the response is read too slowly, and keeps too much that was deleted or overwritten since";
-                return Err(RequestError::new(ErrorCode::Overloaded, detail));
+                break "the response is read too slowly, and keeps too much that was deleted or overwritten since";
+            }
+            () = others_wait(service), if delivery == Delivery::Changes => {
+                break "the watch is not read, and others wait for its memory";
             }
         }
+    };
+    // Nobody else may have its million rows, and freeing them takes too long for an I/O thread.
+    spawn_blocking(move || drop(message));
+    Err(RequestError::new(ErrorCode::Overloaded, detail))
+}
+
+async fn others_wait(service: &Service) {
+    sleep(WATCH_PATIENCE).await;
+    while !service.budget(Resource::Responses).has_waiters() {
+        sleep(WATCH_PATIENCE / 2).await;
     }
 }
 

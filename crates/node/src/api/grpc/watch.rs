@@ -31,7 +31,7 @@ const NO_WATCHER: i64 = -1;
 /// The first size of the buffer for requests, which are mostly short keys. Every stream has one.
 const REQUEST_BUFFER_BYTES: usize = 256;
 /// Responses up to this size need no share of the memory for answers: a usual delivery, which each stream may keep.
-const FREE_BYTES: usize = 256 << 10;
+pub(super) const FREE_BYTES: usize = 256 << 10;
 /// Keeps a client at its limit of watchers from taking a core with more requests.
 const LIMIT_PAUSE: Duration = Duration::from_millis(20);
 
@@ -57,7 +57,7 @@ impl Call {
             let frames = async {
                 let Some(response) = call.next().await? else { return Ok(None) };
                 // After this code, clients resume where they were.
-                let frames = call.api.frames(response, FREE_BYTES, call.api.deadline()).await;
+                let frames = call.api.frames(response, sending::Delivery::Changes, call.api.deadline()).await;
                 frames.map(Some).map_err(|error| {
                     tracing::warn!("aborted a watch stream: {error}");
                     Status::unavailable(error.detail)

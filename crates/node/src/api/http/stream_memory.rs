@@ -90,7 +90,9 @@ pub(super) fn charge(
     let headers = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
     let entries = request.headers().len().saturating_sub(USUAL_HEADERS) * HEADER_BYTES;
     let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
-    let charge = buffers.account.charge_stream(STREAM_BYTES + target + entries + headers.sum::<usize>());
+    let (account, bytes) = (&buffers.account, STREAM_BYTES + target + entries + headers.sum::<usize>());
+    let charge =
+        if kind == RequestKind::Queued { account.charge_wait(bytes) } else { account.charge_stream(bytes) };
     if request.body().is_end_stream() {
         return (request.map(Body::new), charge);
     }

@@ -127,7 +127,7 @@ impl LoadMeter {
             leases: metrics.kv_leases.get(),
             apply_lag: status.commit_index.0.saturating_sub(status.applied_index.0),
             replication_lag: (status.leader == Some(status.node_id)).then(|| lags.max().unwrap_or(0)),
-            memory_bytes: crate::ledger::resident_bytes(),
+            memory_bytes: kuberaft_runtime::internal::resident_bytes(),
             disk_bytes: metrics.storage_bytes.get(),
             disk_free_bytes: metrics.storage_free_bytes.get(),
         }

@@ -26,13 +26,13 @@ pub(super) type KeptHolds = VecDeque<Hold>;
 
 /// What apply has compacted. Apply must not wait for the hub's lock, whose holder may wait for apply.
 pub(super) struct Compactions {
-    inbox: Mutex<Inbox>,
+    inbox: Mutex<Arrivals>,
     old_state: Arc<OldState>,
     started: Instant,
 }
 
 #[derive(Default)]
-struct Inbox {
+struct Arrivals {
     for_watchers: Vec<(CompactedHistory, Hold)>,
     /// Backups and responses are yet to be charged for these.
     for_readers: Vec<CompactedHistory>,
@@ -43,7 +43,7 @@ impl Compactions {
         Self { inbox: Mutex::default(), old_state, started: Instant::now() }
     }
 
-    fn inbox(&self) -> MutexGuard<'_, Inbox> {
+    fn inbox(&self) -> MutexGuard<'_, Arrivals> {
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
