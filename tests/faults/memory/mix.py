@@ -82,10 +82,12 @@ class Mix:
     async def stall(self, client: Client, rng: random.Random) -> None:
         request, count, protocol = rng.choice([
             (watch(ALL), 100, GRPC), (watch(ALL, (8, "fragment", 1)), 100, GRPC), (get("/v1/watch?prefix=k/"), 100, HTTP1),
-            (get("/v1/watch?prefix=k/"), 100, H2C), (GATEWAY.api.request("", "watch", [(1, "create_request", span(ALL))]), 20, HTTP1),
+            (get("/v1/watch?prefix=k/"), 100, H2C),
+            (GATEWAY.api.request("", "watch", [(1, "create_request", span(ALL))]), 20, HTTP1),
             (grpc("KV/Range", span(ALL)), 10, GRPC), (grpc("KV/RangeStream", span(ALL)), 10, GRPC),
             (GATEWAY.api.request("", "kv/range", span(ALL)), 10, HTTP1), (get("/v1/kv?prefix=k/&limit=10000"), 50, HTTP1),
-            (grpc("Lease/LeaseTimeToLive", [(1, "ID", LEASE), (2, "keys", 1)]), 10, GRPC), (grpc("Lease/LeaseLeases", []), 20, GRPC),
+            (grpc("Lease/LeaseTimeToLive", [(1, "ID", LEASE), (2, "keys", 1)]), 10, GRPC),
+            (grpc("Lease/LeaseLeases", []), 20, GRPC),
             (grpc("/v3electionpb.Election/Observe", [(1, "name", "k")]), 10, GRPC),
             (get("/v1/snapshot"), 2, HTTP1), (grpc("Maintenance/Snapshot", []), 2, GRPC)])
         await self.lasting[self.members.ports.index(client.port)].stall(request, count, protocol)
@@ -112,7 +114,8 @@ class Mix:
 
     async def work(self, rng: random.Random, end: float) -> None:
         steps = [self.fill, self.delete, self.compact, self.leak_leases, self.grant_permissions, self.copy_values,
-                 self.keep_outcomes, self.scan, self.scan, self.stall, self.stall, self.stall, self.wait_in_elections, self.back_up]
+                 self.keep_outcomes, self.scan, self.scan, self.stall, self.stall, self.stall, self.wait_in_elections,
+                 self.back_up]
         while (left := end - time.monotonic()) > 0:
             await self.step(rng.choice(steps), rng, min(left, STEP_SECONDS))
 

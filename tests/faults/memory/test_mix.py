@@ -61,5 +61,6 @@ def test_mix(program, pytestconfig, seed):
         until("all are ready", lambda: all(map(members.node_is_ready, members.clients)), PATIENCE_S, retry=NO_RESPONSE,
               check=members.check)
         members.check()
-        print(f"keys and values of {mix.shape}: {members.peak_mib()} MiB at most, /livez in {slowest.value:.2f} s; {dict(mix.steps)}")
+        print(f"keys and values of {mix.shape}: {members.peak_mib()} MiB at most, /livez in {slowest.value:.2f} s")
+        print(dict(mix.steps))
     assert slowest.value <= PROBE_SECONDS, f"repeat it with KUBERAFT_MEMORY_SEED={seed} and --cases=mix/{seed}"

@@ -3,7 +3,9 @@
 import asyncio
 import contextlib
 import functools
+import itertools
 import json
+import resource
 
 import pytest
 from harness.tenants import wire
@@ -16,8 +18,8 @@ from .members import Members, running
 
 pytestmark = pytest.mark.long
 PATIENCE_S = 180
-# The number of that field in a WatchResponse.
-COMPACT_REVISION = 5
+# The numbers of these fields in a WatchResponse.
+COMPACT_REVISION, EVENTS = 5, 11
 DELETE_ALL = Request("DELETE", "/v1/kv?prefix=k/&timeout=60s", {})
 
 
@@ -95,6 +97,23 @@ async def test_expiry_of_a_lease_with_all_keys(client):
 
 
 @survived
+async def test_survivors_of_deletes_with_rows_of_other_sizes(client):
+    """The keys that stay are scattered over the memory of those that go, which rows of another size cannot use."""
+    sizes = [(30, 500), (30, 380), (30, 290), (30, 200), (1_000, 8), (2_000, 8), (4_000, 8), (700, 8), (1_500, 8)]
+    for generation, (key_bytes, value_bytes) in enumerate(sizes):
+        prefix = b"k/%d/" % generation
+        await client.send(puts(prefix, key_bytes, value(value_bytes)))
+        key, last = prefix + b"%%0%dd" % (key_bytes - len(prefix)), await count(client, prefix.decode())
+        deletes = ([(3, "request_delete_range", [(1, "key", key % (first + 1)), (2, "range_end", key % (first + 16))])]
+                   for first in range(0, last, 16))
+        await client.send(grpc("KV/Txn", [(2, "success", batch)]) for batch in itertools.batched(deletes, 100, strict=False))
+        revision = GRPC.api.revision(await client.call(GRPC.api.get("none")))
+        with contextlib.suppress(Refused):
+            await client.call(grpc("KV/Compact", [(1, "revision", revision)]))
+        assert 0 < await count(client, prefix.decode()) < last / 8
+
+
+@survived
 async def test_leaked_leases(client):
     granted = await client.send((grant(lease) for lease in range(1, 3_000_000)), width=256)
     assert granted == (256 << 20) // 512 + 1
@@ -137,6 +156,16 @@ async def test_stalled_watchers_and_a_reload(client):
 
 
 @survived
+async def test_stalled_watchers_of_large_values(client):
+    stalled = await client.stall(watch(b"k/"), 90, GRPC)
+    for watcher in [*stalled, reader := await (await client.connect()).open(watch(b"other/"))]:
+        await next_message(watcher)
+    await client.send(puts(b"k/", 8, value(1_000_000), 1))
+    await client.send(puts(b"other/", 8, value(1_000_000), 1))
+    assert EVENTS in await next_message(reader)
+
+
+@survived
 async def test_stalled_backups_and_lists_and_reloads(client):
     for generation in (b"a/", b"b/", b"c/", b"k/"):
         await client.send(puts(generation, 60, value(500)))
@@ -158,6 +187,41 @@ async def test_waiting_candidates(client):
     for size in (100, 4_000, 100_000):
         await client.call(HTTP1.api.put("other", b"x" * size))
     await client.send(grpc("Lease/LeaseRevoke", [(1, "ID", lease)]) for lease in range(1, 101))
+
+
+@survived
+async def test_more_waiters_than_there_is_memory_for_streams(client):
+    await client.send(grant(lease) for lease in range(1, 51))
+    connections = [await client.connect() for _ in range(50)]
+    calls = []
+    for number in range(22_000):
+        calls.append(await connections[number % 50].open(campaign(f"shard-{number // 8}", number % 50 + 1, b"")))
+        if number % 500 == 499:
+            await count(client, "shard")
+    with pytest.raises(Refused, match="too many requests"):
+        await asyncio.gather(*(call.accepted() for call in calls))
+    # A connection's first stream is free, so it takes more to show that requests have room.
+    other = await client.connect()
+    for _ in range(8):
+        await next_message(await other.open(watch(b"other/")))
+    await wire.call(other, GRPC.api.put("other/key", b"value"))
+    await client.send(grpc("Lease/LeaseRevoke", [(1, "ID", lease)]) for lease in range(1, 51))
+
+
+@survived
+async def test_watchers_and_connections_beside_a_delete(client):
+    await client.send(puts(b"large/", 60, value(4_000), 40_000))
+    await client.send(puts(b"k/", 60, value(500)))
+    one = watch(b"w/")
+    for _ in range(10):
+        await (await client.connect()).open(one._replace(body=one.body * 50_000))
+    for _ in range(100):
+        connection = await client.connect()
+        for _ in range(100):
+            await connection.open(one)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    await client.stall(get("/v1/kv?prefix=k/"), 9_500, HTTP1)
+    await delete_all(client)
 
 
 @survived

@@ -210,7 +210,7 @@ fn the_status_and_the_plan_name_the_limits_that_the_source_exceeds() {
 
 #[test]
 fn a_standby_with_the_same_quota_survives_the_cleanup_of_a_full_primary() {
-    let flags = [STEADY, "--memory-quota-bytes=512KiB", "--auto-compaction-retention=24h"];
+    let flags = [STEADY, "--memory-quota-bytes=1536KiB", "--auto-compaction-retention=24h"];
     let primary = Cluster::start_with(1, &flags);
     let port = &primary.nodes[0].client;
     let batches = (0..1_000).take_while(|batch| add_jobs(port, *batch, 128)).count();
