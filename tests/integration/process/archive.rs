@@ -220,7 +220,9 @@ fn every_member_keeps_its_log_for_an_archiver_that_is_away_also_across_a_restart
     }
     first.kill();
     cluster.insist(&["put", "during", "v"], &[]);
-    let during = revision(&cluster).to_string();
+    // A status can lag behind the response to a write.
+    let during =
+        until("the status has the put", || Some(revision(&cluster)).filter(|at| *at > 1)).to_string();
     write_past_the_log(&cluster, "8KiB");
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.start_all();

@@ -27,6 +27,16 @@ async fn ask(server: &TestServer, path: &str, message: &Value) -> (Value, String
     (answer, header["revision"].as_str().unwrap().to_owned())
 }
 
+/// A large response comes in parts. With HTTP/1.0, they are not chunked.
+async fn ask_for_much(server: &TestServer, path: &str, message: &Value) -> Value {
+    let (mut connection, body) = (TcpStream::connect(server.addr).await.unwrap(), message.to_string());
+    let request = format!("POST /v3/{path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    connection.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).await.unwrap();
+    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
+}
+
 #[tokio::test]
 async fn keys_are_written_and_read_as_etcds_gateway_has_it() {
     let server = TestServer::start().await;
@@ -124,14 +134,8 @@ async fn a_range_above_the_limit_for_a_message_is_served_whole() {
     for number in 0..120 {
         ask(&server, "kv/put", &json!({"key": key(number), "value": value(number)})).await;
     }
-    let range = json!({"key": "AA==", "range_end": "AA==", "limit": 119}).to_string();
-    let mut connection = TcpStream::connect(server.addr).await.unwrap();
-    // With this version, the body is not chunked.
-    let request = format!("POST /v3/kv/range HTTP/1.0\r\nContent-Length: {}\r\n\r\n{range}", range.len());
-    connection.write_all(request.as_bytes()).await.unwrap();
-    let mut response = String::new();
-    connection.read_to_string(&mut response).await.unwrap();
-    let answer: Value = serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap();
+    let range = json!({"key": "AA==", "range_end": "AA==", "limit": 119});
+    let answer = ask_for_much(&server, "kv/range", &range).await;
     assert_eq!(
         (&answer["header"]["revision"], &answer["count"], &answer["more"]),
         (&json!("121"), &json!("120"), &json!(true))
@@ -203,10 +207,9 @@ async fn a_large_delete_of_an_anonymous_client_returns_the_previous_values() {
             let deadline = server.service.time(tokio::time::Instant::now(), None).deadline();
             server.service.keys().write(&Permit::default(), txn.into(), deadline).await.unwrap();
         }
-        let reply =
-            call(&server, "kv/deleterange", &json!({"key": "YQ==", "range_end": "Yg==", "prev_kv": true}))
-                .await;
-        assert_eq!(reply.text().matches("\"version\"").count(), KEYS as usize);
+        let delete = json!({"key": "YQ==", "range_end": "Yg==", "prev_kv": true});
+        let response = ask_for_much(&server, "kv/deleterange", &delete).await;
+        assert_eq!(response["prev_kvs"].as_array().map(Vec::len), Some(KEYS as usize));
     }
 }
 
