@@ -227,7 +227,7 @@ impl Watchers {
             compactions: Compactions::new(Arc::clone(old_state)),
             turns: Turns::start(),
         });
-        compacted::follow(&watchers, replica);
+        compacted::track_compactions(&watchers, replica);
         let (following, replica, mut revision) = (Arc::clone(&watchers), replica.clone(), replica.revision());
         tokio::spawn(async move {
             loop {

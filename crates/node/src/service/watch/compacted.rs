@@ -77,7 +77,7 @@ impl Compactions {
 }
 
 /// Follows the compactions of `replica` for as long as there are `watchers`.
-pub(super) fn follow(watchers: &Arc<Watchers>, replica: &Handle) {
+pub(super) fn track_compactions(watchers: &Arc<Watchers>, replica: &Handle) {
     let (announce, mut announced) = mpsc::channel(1);
     let receiver = Arc::downgrade(watchers);
     replica.on_compacted_history(move |history| {
