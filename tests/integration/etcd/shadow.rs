@@ -221,6 +221,8 @@ fn a_standby_with_the_same_quota_survives_the_cleanup_of_a_full_primary() {
     // So the primary has compacted before the standby has anything, and the standby then has no room until it compacts too.
     standby.nodes[0].pause();
     let deleted = delete_jobs(port);
+    // The keys have paid for their deletion, so it takes new ones to push that out of the history.
+    assert!((0..batches).all(|batch| add_jobs(port, batch, 64)));
     let last = (0..20).map(|_| primary.nodes[0].put("heartbeat", "v").unwrap().revision.0).max().unwrap();
     standby.nodes[0].go_on();
     assert_eq!(primary.nodes[0].fetch(&format!("/v1/kv/heartbeat?revision={deleted}")).0, 410);
