@@ -90,6 +90,9 @@ def put_rows(node: Node) -> None:
 
 def overwrite_long_keys(node: Node) -> None:
     """Makes several times as much history as a small memory quota keeps."""
+    # With HTTP/1.1, a watcher falls behind only once the kernel's buffers are full.
+    for _ in range(32):
+        node.put(LONG_KEY, 256 * KIB)
     keys = [LONG_KEY, *(f"{LONG_KEY[:-3]}{number:03}" for number in range(99))]
     for _ in range(80):
         node.call(HTTP1.api.put_all(keys), GREEDY_ROOT)
