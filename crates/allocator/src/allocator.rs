@@ -15,13 +15,14 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 /// - `narenas`: with several arenas, new rows could not reuse the space of rows that another thread loaded at the start.
 /// - `dirty_decay_ms`, `muzzy_decay_ms`: freed memory returns to the system after one second instead of ten, because a
 ///   container's limit counts it.
-/// - `tcache_max`, `tcache_nslots_large`: sled reads pages into zeroed buffers of 128 KiB. Outside the thread caches,
+/// - `tcache_max`, `tcache_ncached_max`: sled reads pages into zeroed buffers of 128 KiB. Outside the thread caches,
 ///   jemalloc zeroes those by returning pages to the system, which takes a third of a start.
+/// - `tcache_gc_incr_bytes`: at its default, the thread caches are trimmed so often that a write takes 2% more instructions.
 #[expect(unsafe_code, reason = "jemalloc declares this symbol as a weak pointer to a C string")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
 static ALLOCATOR_SETTINGS: &u8 =
-    &c"narenas:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:131072,tcache_nslots_large:4"
+    &c"narenas:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:131072,tcache_ncached_max:16384-131072:4,tcache_gc_incr_bytes:1048576"
         .to_bytes_with_nul()[0];
 
 /// Moves the calling thread to one of the arenas for I/O threads, so that it does not contend with apply for the first arena's
