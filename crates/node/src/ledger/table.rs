@@ -145,7 +145,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "translations",
         noun: "the memory for JSON responses",
-        counts: "Responses of etcd's JSON gateway above 16 KiB. One needs eight times its size in gRPC until its JSON is there. None waits for more than half of the limit.",
+        counts: "Responses of etcd's JSON gateway above 16 KiB in gRPC's encoding. One needs eight times that size until its JSON is there. None waits for more than half of the limit.",
         bound: Bound::AnswerMemory,
         reserves: BRIEF,
         least: 1,

@@ -354,7 +354,8 @@ impl Answers {
     /// Makes `share` that of the finished JSON. What that has beyond it keeps the next translation from beginning.
     fn settle(&self, mut share: Share, json_bytes: usize) -> Share {
         share.shrink_to(json_bytes);
-        // A small message has not waited for a share, so nothing would bound its overdraft. It counts in its connection's buffers.
+        // A small message has not waited for a share, so nothing would bound its overdraft.
+        // Its connection is charged for the piece that it has taken.
         if share.amount() > 0 && json_bytes > share.amount() {
             let budget = self.service.budget(Resource::Translations);
             share.merge(budget.overdraw(self.permit.holder(), json_bytes - share.amount()));
