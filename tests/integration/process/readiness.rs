@@ -126,7 +126,10 @@ fn a_replaced_member_serves_nothing_before_it_has_the_state() {
 
 #[test]
 fn a_replaced_member_checks_credentials_against_the_state_that_it_receives() {
-    let mut cluster = Cluster::start_with(3, &["--replace-after=2s", "--request-timeout=30s"]);
+    // A member refuses what waits once its leader has not heard it for an election timeout. On a busy machine, its
+    // handshake alone can outlast the default.
+    let flags = ["--replace-after=2s", "--request-timeout=30s", "--election-timeout=3s"];
+    let mut cluster = Cluster::start_with(3, &flags);
     super::access::declare_tenants(&cluster);
     start_lone_replacement(&mut cluster);
     let mut waiting = TcpStream::connect(cluster.nodes[2].client.address()).unwrap();

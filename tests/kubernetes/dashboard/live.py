@@ -33,7 +33,8 @@ from screen import Screen, Text
 
 IS_LONG = bool(os.environ.get("KUBERAFT_TEST_LONG"))
 SCRAPE_S = 10 if IS_LONG else 2
-FAULTS = ["hand_over", "crash", "hand_over", "timeout", "crash", "hand_over"]
+# The freeze comes last. Its member is sick for a while, and if it led again, its hand-over would count as one for health.
+FAULTS = ["hand_over", "crash", "hand_over", "crash", "hand_over", "timeout"]
 # What `helm template` puts into the alerts' files.
 PLACEHOLDERS = {"RUNBOOKS": "https://example.org", "NAMESPACE": NAMESPACE, "RELEASE": RELEASE, "FULLNAME": FULLNAME,
                 "BACKUP": f"{FULLNAME}-backup"}
