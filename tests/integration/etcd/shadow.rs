@@ -222,7 +222,8 @@ fn a_standby_with_the_same_quota_survives_the_cleanup_of_a_full_primary() {
     standby.nodes[0].pause();
     let deleted = delete_jobs(port);
     // The keys have paid for their deletion, so it takes new ones to push that out of the history.
-    assert!((0..batches).all(|batch| add_jobs(port, batch, 64)));
+    // They fill more than nine tenths of the quota, so the standby may never see the usage that cleared the primary's alarm.
+    assert!((0..batches).all(|batch| add_jobs(port, batch, 120)));
     let last = (0..20).map(|_| primary.nodes[0].put("heartbeat", "v").unwrap().revision.0).max().unwrap();
     standby.nodes[0].go_on();
     assert_eq!(primary.nodes[0].fetch(&format!("/v1/kv/heartbeat?revision={deleted}")).0, 410);

@@ -141,8 +141,14 @@ impl Store {
         if self.compact_revision() > compacted {
             changes.push(StateRecord::Compaction(self.compact_revision()));
         }
-        let is_exceeded =
-            if quota.is_exceeded { live_bytes >= quota.bytes - tenth } else { live_bytes > quota.bytes };
+        // A follower copies many revisions in one entry, so it can miss the low usage that cleared its source's alarm.
+        // It has no writers that a margin would keep from flapping.
+        let has_margin = self.level < FOOTPRINT_LEVEL || self.access().follow().following().is_none();
+        let is_exceeded = if quota.is_exceeded && has_margin {
+            live_bytes >= quota.bytes - tenth
+        } else {
+            live_bytes > quota.bytes
+        };
         (is_exceeded != quota.is_exceeded).then_some(is_exceeded)
     }
 

@@ -2,18 +2,22 @@
 
 use super::*;
 use crate::kv::access::{AccessChange, Principal};
-use crate::kv::internal::{SubmitError, SubmitResult};
+use crate::kv::internal::{FOOTPRINT_LEVEL, SubmitError, SubmitResult};
 use crate::kv::{Action, Command, Keys, Submission, Work};
-use crate::types::{LeaseId, LogTime};
+use crate::types::{FeatureLevel, LeaseId, LogTime};
 
 fn follower() -> Store {
     Store::of(seeded(Store::default().view(), ClusterId(9), LogIndex(1)).unwrap())
 }
 
 fn submit(store: &mut Store, work: Work) -> SubmitResult {
+    submit_at(FOLLOW_LEVEL, store, work)
+}
+
+fn submit_at(level: FeatureLevel, store: &mut Store, work: Work) -> SubmitResult {
     let encoded = Submission { principal: Some(Principal::Member), shown: Vec::new(), work }.encode();
     let result = store.execute(
-        FOLLOW_LEVEL,
+        level,
         store.access_index().next(),
         LogTime(0),
         Submission::decode(&encoded).unwrap(),
@@ -119,6 +123,21 @@ fn a_follower_and_a_fenced_store_change_nothing_themselves() {
         {
             assert_eq!(submit(&mut store, work), Err(SubmitError::Denied { refusal, revision: Revision(1) }));
         }
+    }
+}
+
+#[test]
+fn a_follower_within_its_quota_has_no_alarm_from_level_12_on() {
+    for (level, stays_full) in [(FOLLOW_LEVEL, true), (FOOTPRINT_LEVEL, false)] {
+        let store = &mut follower();
+        let set_quota = |store: &mut Store, bytes| {
+            submit_at(level, store, Work::Command(Command::from(Action::SetQuota(bytes)))).unwrap();
+            store.is_full()
+        };
+        change(store, created(2, &[("a", 0), ("b", 0)]));
+        let used = store.live_bytes();
+        assert!(set_quota(store, used - 1));
+        assert_eq!(set_quota(store, used), stays_full, "{level:?}");
     }
 }
 
