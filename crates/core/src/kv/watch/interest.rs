@@ -44,6 +44,10 @@ impl Interest {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.exact.is_empty() && self.prefixes.is_empty() && self.ranges.is_empty()
+    }
+
     /// The watchers of a key, each once.
     pub(super) fn of(&self, key: &[u8]) -> impl Iterator<Item = WatcherId> {
         let exact = self.exact.get(key).into_iter().flatten();

@@ -54,6 +54,7 @@ pub struct WatchHub {
     revision: Revision,
     /// Boxed, because rising IDs leave the nodes of a B-tree half empty.
     watchers: BTreeMap<WatcherId, Box<Watcher>>,
+    /// A watcher without a queue leaves it at its next change, and returns when it has caught up.
     interest: Interest,
     next_id: u64,
     queued_bytes: usize,
@@ -198,10 +199,8 @@ impl WatchHub {
         debug_assert!(revision >= self.revision, "published {revision} after {}", self.revision);
         let first = std::mem::replace(&mut self.revision, revision).next();
         match changes {
-            NewChanges::Few(changes) => {
-                self.offer(changes.iter(), changes.len() > QUEUE_CHANGES_MAX, &mut wake);
-            }
-            NewChanges::Many(history) => self.offer(history.changes_since(first), true, &mut wake),
+            NewChanges::Few(changes) => self.offer(changes.iter(), &mut wake),
+            NewChanges::Many(history) => self.offer(history.changes_since(first), &mut wake),
             NewChanges::Gone => {
                 for (id, watcher) in &mut self.watchers {
                     self.queued_bytes -= watcher.fall_behind(first);
@@ -211,16 +210,13 @@ impl WatchHub {
         }
     }
 
-    fn offer<'a>(
-        &mut self,
-        changes: impl Iterator<Item = &'a RowChange>,
-        is_large: bool,
-        wake: &mut impl FnMut(WatcherId),
-    ) {
-        // A watcher without a queue needs only to be woken once. Taking it out of the index meanwhile pays off for many changes.
+    fn offer<'a>(&mut self, changes: impl Iterator<Item = &'a RowChange>, wake: &mut impl FnMut(WatcherId)) {
         let mut behind = Vec::new();
         for change in changes {
-            let (bytes, behind_before) = (queued_bytes(change), behind.len());
+            if self.interest.is_empty() {
+                return;
+            }
+            let bytes = queued_bytes(change);
             for id in self.interest.of(change.row().key()) {
                 let Some(watcher) = self.watchers.get_mut(&id) else { continue };
                 if change.row().mod_revision() < watcher.next {
@@ -235,16 +231,15 @@ impl WatchHub {
                 } else if watcher.queue.is_some() {
                     self.queued_bytes += bytes;
                 }
-                if is_large && watcher.queue.is_none() {
+                if watcher.queue.is_none() {
                     behind.push(id);
                 }
             }
-            for id in &behind[behind_before..] {
-                self.interest.remove(*id, &self.watchers[id].keys);
+            // They are awake, and each delivery says that there is more until they have caught up. So stalled watchers
+            // cost nothing, where a visit for each change would keep the I/O threads waiting for the hub.
+            for id in behind.drain(..) {
+                self.interest.remove(id, &self.watchers[&id].keys);
             }
-        }
-        for id in behind {
-            self.interest.add(id, &self.watchers[&id].keys);
         }
     }
 
@@ -283,7 +278,11 @@ impl WatchHub {
         }
         let Some(queue) = &mut watcher.queue else {
             let kept = self.compacted.iter_mut().find_map(|kept| kept.read_from(watcher.next));
-            return watcher.catch_up(rules, kept.unwrap_or(now), revision, bytes_max);
+            let delivery = watcher.catch_up(rules, kept.unwrap_or(now), revision, bytes_max);
+            if watcher.queue.is_some() {
+                self.interest.add(id, &watcher.keys);
+            }
+            return delivery;
         };
         let mut changes = Vec::new();
         let (mut bytes, mut released_bytes) = (0, 0);

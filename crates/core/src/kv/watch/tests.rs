@@ -221,14 +221,20 @@ fn every_watcher_receives_each_matching_change_once_and_in_order() {
 }
 
 #[test]
-fn a_large_publication_visits_a_watcher_only_until_it_has_fallen_behind() {
+fn a_watcher_that_has_fallen_behind_is_not_visited_until_it_has_caught_up() {
     let mut watched = Watched::default();
     let id = watched.hub.watch(prefix("a"), None);
     (0..2 * QUEUE_CHANGES_MAX).for_each(|_| watched.put("a", 1));
     let mut wakes = 0;
     watched.hub.publish(watched.hub.unpublished(&watched.store), |_| wakes += 1);
-    let received = [(); 2].map(|()| watched.take(id, usize::MAX).unwrap().changes.len());
-    assert_eq!((wakes, received.iter().sum()), (1, 2 * QUEUE_CHANGES_MAX));
+    assert_eq!(wakes, 1);
+    watched.put("a", 1);
+    assert_eq!(watched.publish(), []);
+
+    let deliveries = [(); 3].map(|()| watched.take(id, usize::MAX).unwrap());
+    assert_eq!(deliveries.each_ref().map(|delivery| delivery.more), [true, true, false]);
+    let received: usize = deliveries.iter().map(|delivery| delivery.changes.len()).sum();
+    assert_eq!(received, 2 * QUEUE_CHANGES_MAX + 1);
     watched.put("a", 1);
     assert_eq!(watched.publish(), [id]);
 }
