@@ -124,6 +124,11 @@ impl LateMessage {
             + self.references * size_of::<Row>()
     }
 
+    /// How many rows it had room for when it was built.
+    pub(super) fn references(&self) -> usize {
+        self.references
+    }
+
     /// Adds a `KeyValue` for each row.
     pub(super) fn with_rows(mut self, field: u32, rows: Vec<Row>, keys_only: bool) -> Self {
         if !rows.is_empty() {

@@ -4,6 +4,7 @@
 //! of what a stream delivers. `docs/etcd.md` says what is served, and what differs from etcd.
 
 mod auth;
+mod bulky;
 mod cluster;
 mod counters;
 mod election;

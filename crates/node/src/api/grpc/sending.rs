@@ -22,14 +22,12 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::Call;
+use super::bulky::{Bulky, INLINE_ROWS_MAX};
 use super::late::{KeptRows, LateMessage, PIECE_BYTES};
 use crate::kv::Row;
 use crate::ledger::Resource;
 use crate::service::{ErrorCode, Hold, Permit, RequestError, Service, Share};
 use crate::time_slice::in_background;
-
-/// A message with more rows is put together off the I/O threads. So many take a few milliseconds.
-const INLINE_ROWS_MAX: usize = 1 << 15;
 
 /// How long a watcher may take nothing while others wait for its memory. It is less than the time that they wait.
 const WATCH_PATIENCE: Duration = Duration::from_secs(2);
@@ -69,19 +67,21 @@ impl Call {
             return assemble();
         }
         // The box keeps the future of each small response small.
-        Box::pin(self.assemble_apart(rows * size_of::<Row>(), deadline, Box::new(assemble))).await
+        Box::pin(self.assemble_apart(rows, deadline, Box::new(assemble))).await
     }
 
     async fn assemble_apart(
         &self,
-        bytes: usize,
+        rows: usize,
         deadline: Instant,
         assemble: Box<dyn FnOnce() -> Result<LateMessage, Status> + Send>,
     ) -> Result<LateMessage, Status> {
+        let (assemble, bytes) = (Bulky::new(assemble, rows), rows * size_of::<Row>());
         // The share also bounds how many threads do this.
         let share =
             self.service.charges().response_share(self.permit.holder(), bytes, bytes, deadline).await?;
         let payer = self.service.meters().payer(&self.permit);
+        let assemble = assemble.into_inner();
         let assembled = spawn_blocking(move || (payer.measure(|| in_background(assemble)), share)).await;
         assembled.map_err(|error| Status::internal(error.to_string()))?.0
     }
@@ -112,6 +112,8 @@ impl Call {
             let pieces: SmallVec<Bytes, 1> = message.collect();
             return Ok(Either::Left(stream::iter(pieces.into_iter().map(|piece| Ok(Frame::data(piece))))));
         }
+        let rows = message.references();
+        let mut message = Bulky::new(message, rows);
         let KeptRows { bytes, newest } = message.kept_rows();
         let hold = self.service.old_state.hold(newest, bytes);
         // The connection has one piece, and the next one waits for it.
@@ -135,7 +137,7 @@ impl Call {
 async fn feed(
     service: Arc<Service>,
     permit: Permit,
-    message: (LateMessage, Hold, Delivery),
+    message: (Bulky<LateMessage>, Hold, Delivery),
     share: Share,
     frames: mpsc::Sender<BodyFrame>,
 ) {
@@ -148,7 +150,7 @@ async fn feed(
 async fn send_all(
     service: &Service,
     permit: &Permit,
-    (mut message, mut hold, delivery): (LateMessage, Hold, Delivery),
+    (mut message, mut hold, delivery): (Bulky<LateMessage>, Hold, Delivery),
     frames: &mpsc::Sender<BodyFrame>,
 ) -> Result<(), RequestError> {
     let mut piece = Bytes::new();
@@ -175,8 +177,6 @@ async fn send_all(
             }
         }
     };
-    // Nobody else may have its million rows, and freeing them takes too long for an I/O thread.
-    spawn_blocking(move || drop(message));
     Err(RequestError::new(ErrorCode::Overloaded, detail))
 }
 

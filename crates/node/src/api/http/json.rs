@@ -112,7 +112,7 @@ pub(super) fn encode(body: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(body).expect("reports have only string keys")
 }
 
-fn answer(body: Body) -> Response<Body> {
+pub(super) fn answer(body: Body) -> Response<Body> {
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 

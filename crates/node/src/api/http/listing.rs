@@ -13,12 +13,12 @@ use futures_util::{TryStreamExt, stream};
 use tokio::time::Instant;
 
 use super::cursor::ListingId;
-use super::json::{encode, encoded_body, json, json_within, reserve_for};
+use super::json::{answer, encode, encoded_body, json, reserve_for};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::txn::entry;
 use super::{Call, HttpResult, Problem};
-use crate::client::wire::{DeletedReport, KeyPage, X_REVISION};
+use crate::client::wire::{DeletedReport, KeyEntry, KeyPage, X_REVISION};
 use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Sort, SortBy, Txn};
 use crate::service::{Permit, RequestError, Service, Time};
 use crate::types::{Consistency, Revision};
@@ -99,13 +99,11 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
         deadline,
     )
     .await?;
-    let page = KeyPage {
-        revision: first.revision,
-        count: first.count,
-        keys: first.rows.iter().map(|row| entry(row, selection.keys_only)).collect(),
-        cursor: first.next.map(|next| listing.cursor(&call.service, next.encode())),
-    };
-    json_within(&call.service, &selection.permit, &page, share, deadline).await
+    let FoundPage { revision, count, rows, next } = first;
+    let cursor = next.map(|next| listing.cursor(&call.service, next.encode()));
+    let page = move |keys: Entries<'_>| encode(&KeyPage { revision, count, keys: keys.collect(), cursor });
+    let text = selection.encode(&call.service, rows, deadline, page).await?;
+    Ok(answer(encoded_body(&call.service, &selection.permit, text, share, deadline).await?))
 }
 
 /// Whether the client asks for JSON lines.
@@ -127,6 +125,9 @@ struct Selection {
     keys_only: bool,
     count_only: bool,
 }
+
+/// The keys of a page, as the response shows them.
+type Entries<'a> = &'a mut dyn Iterator<Item = KeyEntry>;
 
 /// Some keys of a listing, in order.
 struct FoundPage {
@@ -193,6 +194,25 @@ impl Selection {
         let next = rows.last().filter(|_| more).map(|last| Cursor { revision, last_key: last.shared_key() });
         Ok(FoundPage { revision, count, rows, next })
     }
+
+    /// Returns the text that `write` makes of these rows.
+    ///
+    /// The largest page takes about 10 ms. If the I/O threads wrote those, a few dozen at once would hold up every other request.
+    async fn encode(
+        &self,
+        service: &Service,
+        rows: Vec<Row>,
+        deadline: Instant,
+        write: impl FnOnce(Entries<'_>) -> Vec<u8> + Send + 'static,
+    ) -> Result<Vec<u8>, RequestError> {
+        let (is_brief, keys_only) = (rows.len() as u64 <= PAGE_KEYS, self.keys_only);
+        let text = move || write(&mut rows.iter().map(|row| entry(row, keys_only)));
+        if is_brief {
+            Ok(text())
+        } else {
+            service.keys().scan(&self.permit, deadline, |_| Some(text())).await
+        }
+    }
 }
 
 /// A listing that is sent line by line. It reads a page only when the client has taken the one before, so a listing of any
@@ -224,12 +244,16 @@ impl Lines {
         let Selection { permit, keys_only, .. } = &self.selection;
         let share =
             reserve_for(&self.service, permit, page.rows.iter_mut().collect(), *keys_only, deadline).await?;
-        let mut text = Vec::new();
-        for row in &page.rows {
-            text.extend(encode(&entry(row, self.selection.keys_only)));
-            text.push(b'\n');
-        }
         self.left = self.left.saturating_sub(page.rows.len() as u64);
+        let lines = |entries: Entries<'_>| {
+            let mut text = Vec::new();
+            for entry in entries {
+                text.extend(encode(&entry));
+                text.push(b'\n');
+            }
+            text
+        };
+        let text = self.selection.encode(&self.service, page.rows, deadline, lines).await?;
         self.next = page.next;
         permit.trace.note(|notes| {
             notes.read(&Keys::prefix(&self.selection.prefix), 0);
