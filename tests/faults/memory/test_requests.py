@@ -261,7 +261,8 @@ def test_crash_loop_of_the_last_release(program, pytestconfig, case):
     if not (previous := pytestconfig.option.previous):
         pytest.skip("it needs --previous")
     with running(program, 1, previous) as members:
-        with contextlib.suppress(OSError, EOFError):
+        # The request can time out before the release has used up its memory.
+        with contextlib.suppress(OSError, EOFError, Refused):
             asyncio.run(with_client(case, members))
         until("the release is killed", members.kills, PATIENCE_S)
         before = members.kills()
