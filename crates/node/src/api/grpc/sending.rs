@@ -76,7 +76,8 @@ impl Call {
         deadline: Instant,
         assemble: Box<dyn FnOnce() -> Result<LateMessage, Status> + Send>,
     ) -> Result<LateMessage, Status> {
-        let (assemble, bytes) = (Bulky::new(assemble, rows), rows * size_of::<Row>());
+        let assemble = Bulky::new(assemble, rows);
+        let bytes = rows * size_of::<Row>();
         // The share also bounds how many threads do this.
         let share =
             self.service.charges().response_share(self.permit.holder(), bytes, bytes, deadline).await?;

@@ -197,7 +197,7 @@ impl Selection {
 
     /// Returns the text that `write` makes of these rows.
     ///
-    /// The largest page takes about 10 ms. If the I/O threads wrote those, a few dozen at once would hold up every other request.
+    /// A page above the default size is written on another thread. A few dozen at once would hold up every other request.
     async fn encode(
         &self,
         service: &Service,
@@ -205,7 +205,8 @@ impl Selection {
         deadline: Instant,
         write: impl FnOnce(Entries<'_>) -> Vec<u8> + Send + 'static,
     ) -> Result<Vec<u8>, RequestError> {
-        let (is_brief, keys_only) = (rows.len() as u64 <= PAGE_KEYS, self.keys_only);
+        let is_brief = rows.len() as u64 <= PAGE_KEYS;
+        let keys_only = self.keys_only;
         let text = move || write(&mut rows.iter().map(|row| entry(row, keys_only)));
         if is_brief {
             Ok(text())
