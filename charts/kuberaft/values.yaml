@@ -86,12 +86,19 @@ ports:
 # names, IP addresses and the certificate's names are always allowed (docs/security.md)
 allowedHosts: []  # rollout
 # Who may change membership, transfer leadership, take backups and compact: loopback (commands in the pods, `--kube` and
-# this release's jobs) or network (anyone who can reach the client port). With authentication enabled, only root may
+# this release's jobs) or network (anyone who can reach the client port). That holds with auth.enabled=false; otherwise only root may
 adminAccess: loopback  # rollout
 
+# Applications by name, for example shop: {namespace: shop, maxBytes: 1GiB}. Each gets a user for its prefix, which defaults to
+# /NAME/, and a Secret in its namespace (docs/applications.md). The other fields are maxKeys, serviceAccount and secretName
+applications:
+  # The default application may use all keys; `app: null` removes it
+  app:
+    prefix: ""  # at once
+
 auth:
-  # true requires an authorized user for every request (docs/access.md), false disables authentication, and null leaves
-  # it to `kuberaft auth enable` and `kuberaft auth disable`
+  # true requires an authorized user for every request (docs/access.md), and false opens the release to every client. null is
+  # true for a new release, unless its clients need certificates; an open one must choose before it is upgraded
   enabled: null  # rollout
   # Roles, each with a name and permissions, for example {name: app, permissions: [{prefix: /app/, access: readwrite}]}
   roles: []  # at once
@@ -110,21 +117,23 @@ auth:
   tokenReview: null  # rollout
   # Level of the audit log on standard output: admin, writes or all; empty disables it
   audit: ""  # rollout
-  # Secret with the username and password of a user with the root role, for backups and `helm test`. Required only if
-  # members use certificates instead of a shared secret (tls.peer.mode)
-  adminSecretName: ""  # at once
 
 tls:
-  # Enable TLS for clients (docs/tls.md). Peer TLS is independent of this; see tls.peer.mode
+  # Require TLS of clients, which may otherwise use plain text too (docs/tls.md). The members issue the certificate, unless
+  # this is true and a Secret, selfSigned or certManager is set. Peer TLS is independent of this; see tls.peer.mode
   enabled: false  # rollout
+  # Extra DNS names for the client port's certificate, for example a load balancer's
+  dnsNames: []  # rollout
+  # DNS domain of the Kubernetes cluster, for the same certificate
+  clusterDomain: cluster.local  # rollout
   # Secret with tls.crt, tls.key and ca.crt, for both ports
   secretName: ""  # steps
   client:
-    # Serve HTTPS on the client port
+    # Serve TLS on the client port; false serves only plain text
     enabled: true  # rollout
     # Secret for the client port only
     secretName: ""  # rollout
-    # Require client certificates signed by ca.crt
+    # Require client certificates signed by ca.crt; otherwise one is verified if it is offered
     requireCertificate: false  # rollout
   peer:
     # Peer TLS. auto: members derive their certificates from a secret that the first member stores in Secret
@@ -440,13 +449,14 @@ backup:
 
 archive:
   # Create a Deployment that continuously copies the log and base backups to an object store or a volume, for
-  # point-in-time restores
-  enabled: false  # rollout
+  # point-in-time restores. null does so if the members have volumes, and takes their size, class, nodeSelector and
+  # tolerations as defaults
+  enabled: null  # rollout
   # Maximum interval between uploads, in ms, s or m; a disaster loses about this much
   interval: 5s  # at once
   # Maximum interval between base backups
   baseInterval: 24h  # at once
-  # How far back the archive stays restorable; empty keeps everything
+  # How far back the archive stays restorable, as far as its claim has room; empty keeps everything that fits
   keepFor: 168h  # at once
   # Amount of log that each member retains so that the archiver can catch up after an interruption; at most half of
   # persistence.size
@@ -497,6 +507,9 @@ restore:
   # Backup to restore into a new cluster: its object store URL, or the URL of a path to use the newest backup there and
   # the archived log after it. Ignored if a cluster has already been formed
   url: ""  # steps
+  # Claim with an archive or backups to restore instead, such as that of an uninstalled release. A Job restores it once, and
+  # only if no member has data
+  claim: ""  # steps
   # Revision at which to stop replaying the archive; empty replays all of it. Quote a number of more than 15 digits
   toRevision: ""  # rollout
   # Time at which to stop instead, for example "2026-01-31T12:00:00Z"

@@ -38,6 +38,18 @@ pub(super) struct CredentialFlags {
     )]
     password: Option<Hidden>,
 
+    /// File with the user's password, unless that is given. It is reloaded when it changes
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "KUBERAFT_PASSWORD_FILE",
+        hide_env_values = true,
+        requires = "user",
+        help_heading = "Authentication",
+        hide_short_help = true
+    )]
+    password_file: Option<PathBuf>,
+
     /// Authenticate with the token in this file, such as a service account's. It is reloaded when it changes
     #[arg(
         long,
@@ -72,8 +84,24 @@ impl std::fmt::Debug for Hidden {
 }
 
 impl CredentialFlags {
+    pub(super) fn are_given(&self) -> bool {
+        self.user.is_some() || self.token_file.is_some()
+    }
+
+    /// Returns the user and the file with its password, unless the password itself is given. That wins, so that a pod with the
+    /// variables of its Secret can run a command as another user.
+    fn user_with_file(&self) -> Option<(&str, &Path)> {
+        let Hidden(user) =
+            self.user.as_ref().filter(|Hidden(user)| !user.contains(':') && self.password.is_none())?;
+        Some((user, self.password_file.as_deref()?))
+    }
+
     /// The user and its password, if `--user` is given.
     pub(super) fn user(&self) -> Result<Option<(&str, Password)>, CliError> {
+        if let Some((user, path)) = self.user_with_file() {
+            let password = password_file(path).map_err(|error| CliError::Failed(error.to_string()))?;
+            return Ok(Some((user, password)));
+        }
         let Some(Hidden(user)) = &self.user else { return Ok(None) };
         if let Some((name, password)) = user.split_once(':') {
             if self.password.is_some() {
@@ -97,6 +125,11 @@ impl CredentialFlags {
             let failed =
                 |error| CliError::Failed(format!("cannot use the token in {}: {error}", path.display()));
             return Credentials::token_file(path).map(Some).map_err(failed);
+        }
+        if let Some((user, path)) = self.user_with_file() {
+            let failed =
+                |error| CliError::Failed(format!("cannot use the password in {}: {error}", path.display()));
+            return Credentials::password_file(user, path).map(Some).map_err(failed);
         }
         let credentials = self.user()?.map(|(name, password)| Credentials::password(name, &password));
         credentials.transpose().map_err(|error| CliError::Usage(error.to_string()))

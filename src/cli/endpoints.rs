@@ -1,16 +1,18 @@
 //! Which nodes a client command talks to, and how it knows that they are the right ones.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use clap::Args;
+use kuberaft_server::internal::AdministratorAccess;
 
 use super::CliError;
 use super::credentials::CredentialFlags;
 use super::forwarding::{ForwardedPorts, Ports, forward};
 use super::list::{CommaSeparated, list};
+use super::release_access::MemberPod;
 use crate::client::{Credentials, Endpoint};
+use crate::tls::internal::connector_with;
 use crate::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
 use crate::types::Address;
 
@@ -47,6 +49,10 @@ pub(super) struct Endpoints {
     /// The ports that lead there, once they are open.
     #[arg(skip)]
     forwarded: OnceLock<ForwardedPorts>,
+
+    /// What stands in for the flags that are not given.
+    #[arg(skip)]
+    release: OnceLock<AdministratorAccess>,
 
     #[command(flatten)]
     pub(super) auth: CredentialFlags,
@@ -142,8 +148,18 @@ impl TlsFlags {
         self.ca.is_some() || self.cert.is_some() || self.server_name.is_some()
     }
 
+    /// Whether the command line says who the caller is.
+    fn identify_caller(&self) -> bool {
+        self.cert.is_some() || self.secret.is_some()
+    }
+
     /// By what nodes are verified.
     pub(super) fn connector(&self) -> Result<Connector, CliError> {
+        self.connector_for(&AdministratorAccess::default())
+    }
+
+    /// The same, with what `release` has in place of the flags that are not given.
+    pub(super) fn connector_for(&self, release: &AdministratorAccess) -> Result<Connector, CliError> {
         let identity = self.cert.clone().zip(self.key.clone());
         let settings = ConnectorSettings {
             ca: self.ca.clone(),
@@ -151,16 +167,32 @@ impl TlsFlags {
             administrator: self.secret.clone(),
             server_name: self.server_name.clone(),
         };
-        Connector::new(&settings).map_err(|error| CliError::Failed(error.to_string()))
+        connector_with(&settings, release.ca.as_deref(), secrets_of(release)?.as_ref()).map_err(failed)
     }
 
-    /// Returns the token of the members' secret, if that is given.
-    pub(super) fn administrator_token(&self) -> Result<Option<Credentials>, CliError> {
-        let Some(path) = &self.secret else { return Ok(None) };
-        let identity = PeerSecrets::read(path).and_then(|secrets| secrets.administrator());
-        let identity = identity.map_err(|error| CliError::Failed(error.to_string()))?;
-        Ok(Credentials::token(identity.token()).ok())
+    /// Returns the token of the members' secret if that is given, and otherwise that of `release`, unless a certificate names
+    /// the caller.
+    pub(super) fn administrator_token(
+        &self,
+        release: &AdministratorAccess,
+    ) -> Result<Option<Credentials>, CliError> {
+        let secrets = match &self.secret {
+            Some(path) => Some(PeerSecrets::read(path).map_err(failed)?),
+            None if self.identify_caller() => None,
+            None => secrets_of(release)?,
+        };
+        let identity = secrets.map(|secrets| secrets.administrator()).transpose().map_err(failed)?;
+        Ok(identity.and_then(|identity| Credentials::token(identity.token()).ok()))
     }
+}
+
+fn failed(error: impl std::fmt::Display) -> CliError {
+    CliError::Failed(error.to_string())
+}
+
+fn secrets_of(release: &AdministratorAccess) -> Result<Option<PeerSecrets>, CliError> {
+    let secrets = release.secret.as_deref().map(PeerSecrets::parse).transpose();
+    secrets.map_err(|error| CliError::Failed(format!("the release's secret for administrators: {error}")))
 }
 
 impl Endpoints {
@@ -187,18 +219,40 @@ impl Endpoints {
             }
             return Ok(given);
         };
-        if self.forwarded.get().is_none() {
-            // Fails only if it is set already.
-            let _ = self.forwarded.set(forward(name, Ports::ForEachPod)?);
+        Ok(self.forward(name, Ports::ForEachPod)?.endpoints())
+    }
+
+    /// Opens ports to the StatefulSet `name`, unless that was done.
+    pub(super) fn forward(&self, name: &str, ports: Ports) -> Result<&ForwardedPorts, CliError> {
+        if let Some(forwarded) = self.forwarded.get() {
+            return Ok(forwarded);
         }
-        let forwarded = self.forwarded.get();
-        let endpoint = |forwarded: &ForwardedPorts, address: &SocketAddr| Endpoint {
-            address: Address { host: address.ip().to_string(), port: address.port() },
-            is_tls: forwarded.is_tls,
-        };
-        let endpoints =
-            forwarded.iter().flat_map(|known| known.addresses.iter().map(|at| endpoint(known, at)));
-        Ok(endpoints.collect())
+        let needs_nothing = self.tls.ca.is_some() && (self.auth.are_given() || self.tls.identify_caller());
+        let forwarded = forward(name, ports, !needs_nothing)?;
+        self.assume(forwarded.access.clone());
+        Ok(self.forwarded.get_or_init(|| forwarded))
+    }
+
+    /// Uses the CA and the credential of a release where no flag names others. The first call counts.
+    pub(super) fn assume(&self, release: AdministratorAccess) {
+        self.release.get_or_init(|| release);
+    }
+
+    /// Whether an endpoint that was given has TLS, and nothing names its CA yet.
+    pub(super) fn lacks_ca(&self) -> bool {
+        self.kube.is_none()
+            && self.tls.ca.is_none()
+            && self.release.get().is_none()
+            && self.given().iter().any(|endpoint| endpoint.is_tls)
+    }
+
+    fn release(&self) -> Result<&AdministratorAccess, CliError> {
+        let endpoints = self.all()?;
+        Ok(self.release.get_or_init(|| {
+            let is_asked =
+                |pod: &MemberPod| endpoints.iter().all(|endpoint| pod.is_own(&endpoint.address.host));
+            MemberPod::of_environment().filter(is_asked).map_or_default(|pod| pod.access())
+        }))
     }
 
     /// Returns the pod that one of [`Endpoints::all`] leads to, with `--kube`.
@@ -225,13 +279,22 @@ impl Endpoints {
 
     /// By what those that speak TLS are verified; `None` if none does.
     pub(super) fn connector(&self) -> Result<Option<Connector>, CliError> {
-        let is_needed = self.all()?.iter().any(|endpoint| endpoint.is_tls);
-        is_needed.then(|| self.tls.connector()).transpose()
+        if !self.all()?.iter().any(|endpoint| endpoint.is_tls) {
+            return Ok(None);
+        }
+        let connector = self.tls.connector_for(self.release()?)?;
+        match self.forwarded.get() {
+            Some(forwarded) => connector.expecting(&forwarded.server_name).map(Some).map_err(failed),
+            None => Ok(Some(connector)),
+        }
     }
 
-    /// A user's credentials, or else the token of the members' secret: a node with TLS may not ask for a certificate.
+    /// A user's credentials, or else an administrator's token: a node with TLS may not ask for a certificate.
     pub(super) fn credentials(&self) -> Result<Option<Credentials>, CliError> {
-        self.auth.credentials()?.map_or_else(|| self.tls.administrator_token(), |own| Ok(Some(own)))
+        match self.auth.credentials()? {
+            Some(own) => Ok(Some(own)),
+            None => self.tls.administrator_token(self.release()?),
+        }
     }
 }
 

@@ -4,19 +4,23 @@ use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
 use std::thread;
 
+use kuberaft_server::internal::AdministratorAccess;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 
 use super::CliError;
 use super::client::block_on;
+use super::release_access;
+use crate::client::Endpoint;
 use crate::k8s::{Admin, Finding, KubeError, ObservedStatefulSet};
+use crate::types::Address;
 
 /// Which pods a port of this machine leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ports {
     /// One port that leads to any pod that is ready, the same as long as it answers.
-    One(u16),
+    One,
     /// A port for each pod.
     ForEachPod,
 }
@@ -32,17 +36,31 @@ pub(super) struct ForwardedPorts {
     pub(super) pods: Vec<String>,
     /// Whether the pods speak TLS there.
     pub(super) is_tls: bool,
+    /// The name that their certificates have, whoever has issued them: that of the client Service.
+    pub(super) server_name: String,
+    pub(super) access: AdministratorAccess,
+}
+
+impl ForwardedPorts {
+    pub(super) fn endpoints(&self) -> Vec<Endpoint> {
+        let endpoint = |local: &SocketAddr| Endpoint {
+            address: Address { host: local.ip().to_string(), port: local.port() },
+            is_tls: self.is_tls,
+        };
+        self.addresses.iter().map(endpoint).collect()
+    }
 }
 
 /// Opens ports to the StatefulSet `[NAMESPACE/]NAME`, or without a name to the only one of kuberaft's chart in the namespace.
-pub(super) fn forward(name: &str, ports: Ports) -> Result<ForwardedPorts, CliError> {
+/// With `reads_access`, it also reads the release's CA and credential.
+pub(super) fn forward(name: &str, ports: Ports, reads_access: bool) -> Result<ForwardedPorts, CliError> {
     let (opened_in, opened) = mpsc::channel();
     let name = name.to_owned();
     // A runtime of its own: a command may do its work where nothing else runs meanwhile.
     thread::spawn(move || {
         let failed = opened_in.clone();
         let served = block_on(async {
-            let (forwarded, tunnels) = open(&name, ports).await?;
+            let (forwarded, tunnels) = open(&name, ports, reads_access).await?;
             let _ = opened_in.send(Ok(forwarded));
             futures_util::future::join_all(tunnels.into_iter().map(Tunnel::serve)).await;
             Ok(())
@@ -71,22 +89,28 @@ pub(super) async fn find(name: &str) -> Result<(Admin, String), CliError> {
     Ok((admin, name))
 }
 
-async fn open(name: &str, ports: Ports) -> Result<(ForwardedPorts, Vec<Tunnel>), CliError> {
+async fn open(
+    name: &str,
+    ports: Ports,
+    reads_access: bool,
+) -> Result<(ForwardedPorts, Vec<Tunnel>), CliError> {
     let (admin, name) = find(name).await?;
     let stateful_set = format!("{}/{name}", admin.namespace());
     let set = admin.look(&name).await.map_err(|error| failed(&error))?;
     let set = set.ok_or_else(|| CliError::Failed(format!("there is no StatefulSet {stateful_set}")))?;
     let wanted = match ports {
-        Ports::One(port) => vec![(port, None)],
-        Ports::ForEachPod => set.pods.keys().map(|pod| (0, Some(pod.clone()))).collect(),
+        Ports::One => vec![None],
+        Ports::ForEachPod => set.pods.keys().map(|pod| Some(pod.clone())).collect(),
     };
     if set.pods.is_empty() {
         return Err(CliError::Failed(format!("StatefulSet {stateful_set} has no pods")));
     }
+    let access =
+        if reads_access { release_access::read(&admin, &name).await } else { AdministratorAccess::default() };
     let (admin, port) = (Arc::new(admin), set.client_port);
     let mut tunnels = Vec::new();
-    for (local, pod) in wanted {
-        let listener = TcpListener::bind(("127.0.0.1", local)).await;
+    for pod in wanted {
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await;
         let listener = listener.map_err(|error| CliError::Failed(format!("cannot listen: {error}")))?;
         let target = Target {
             admin: Arc::clone(&admin),
@@ -100,7 +124,17 @@ async fn open(name: &str, ports: Ports) -> Result<(ForwardedPorts, Vec<Tunnel>),
     let addresses = tunnels.iter().map(|tunnel| tunnel.listener.local_addr()).collect::<Result<_, _>>();
     let addresses = addresses.map_err(|error| CliError::Failed(error.to_string()))?;
     let pods = tunnels.iter().filter_map(|tunnel| tunnel.target.fixed.clone()).collect();
-    Ok((ForwardedPorts { stateful_set, addresses, pods, is_tls: set.is_client_tls }, tunnels))
+    Ok((
+        ForwardedPorts {
+            stateful_set,
+            addresses,
+            pods,
+            is_tls: set.is_client_tls,
+            server_name: name,
+            access,
+        },
+        tunnels,
+    ))
 }
 
 fn failed(error: &KubeError) -> CliError {

@@ -16,8 +16,11 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
         "Operate a cluster",
         &["status", "elections", "top", "ui", "member", "transfer-leader", "log-level", "repair-rollout"],
     ),
-    ("Control access", &["whoami", "user", "role", "auth", "quota"]),
-    ("Back up and migrate", &["snapshot", "archive", "recover", "export", "import", "import-etcd", "follow"]),
+    ("Control access", &["whoami", "user", "role", "auth", "quota", "rotate"]),
+    (
+        "Back up and migrate",
+        &["snapshot", "archive", "recover", "restore-release", "export", "import", "import-etcd", "follow"],
+    ),
     ("Debug and test", &["report", "debug", "bench", "chaos", "sim", "scenario"]),
     ("Set up the CLI", &["context", "completion", "man", "version"]),
 ];

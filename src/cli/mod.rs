@@ -59,8 +59,10 @@ mod progress;
 mod recover;
 #[cfg(test)]
 mod reference;
+mod release_access;
 mod repair_rollout;
 mod report;
+mod rotate;
 mod runner;
 mod scenario;
 mod serve;
@@ -196,6 +198,9 @@ enum CliCommand {
     /// Manage tenant quotas and show their usage
     #[command(subcommand)]
     Quota(Box<access::quota::QuotaCommand>),
+    /// Replace a password, the CA or the administrators' secret of a Kubernetes release
+    #[command(subcommand)]
+    Rotate(Box<rotate::RotateCommand>),
     /// Transfer leadership to another member
     TransferLeader(Box<member::TransferLeader>),
     /// Save, inspect and restore backups
@@ -205,6 +210,8 @@ enum CliCommand {
     Archive(Box<snapshot::ArchiveFlags>),
     /// Recover from quorum loss, starting from one surviving node
     Recover(Box<recover::Recover>),
+    /// Restore a Kubernetes release that has lost all volumes, from its archive or backups
+    RestoreRelease(Box<recover::RestoreReleaseFlags>),
     /// Replace the outdated pods of a Kubernetes release that has no leader
     RepairRollout(Box<repair_rollout::RepairRolloutFlags>),
     /// Measure a cluster's throughput and latency
@@ -395,6 +402,8 @@ fn dispatch(command: CliCommand, own_arena: Option<fn()>) -> Result<(), CliError
         CliCommand::Snapshot(args) => snapshot::run(&args),
         CliCommand::Archive(args) => snapshot::archive(&args),
         CliCommand::Recover(args) => recover::run(&args),
+        CliCommand::RestoreRelease(args) => recover::restore_release(&args),
+        CliCommand::Rotate(command) => rotate::run(&command),
         CliCommand::RepairRollout(args) => repair_rollout::run(&args),
         CliCommand::Bench(args) => bench::run(&args),
         CliCommand::Chaos(args) => chaos::run(&args),

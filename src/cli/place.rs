@@ -133,7 +133,7 @@ impl LatchBefore<'_> {
                 Some(earlier @ EarlierCluster::Members { .. }) => {
                     Err(CliError::Refused(format!("nothing was restored: {}", claims.explain(&earlier))))
                 }
-                Some(EarlierCluster::Backups(_)) | None => Ok(()),
+                Some(EarlierCluster::Backups(_) | EarlierCluster::Awaited(_)) | None => Ok(()),
             }
         })
     }
@@ -176,6 +176,12 @@ impl LatchBefore<'_> {
         };
         let (namespace, config_map) = (self.namespace.to_owned(), self.name.to_owned());
         LatchReport { namespace, config_map, cluster_id, problem, command: None }
+    }
+
+    /// Notes that the cluster is restored in this release, which may then close it without asking. If that fails, the members ask.
+    pub(super) fn note_new_cluster(&self) {
+        let noting = async { LatchMap::connect(self.namespace, self.name).await?.note_new_cluster().await };
+        let _ = block_on(async { Ok(noting.await) });
     }
 
     /// Makes it name this cluster, whose data is written by now.

@@ -1,6 +1,8 @@
 // The fragment of the browser's address: the name of a view, then that view's parameters after a `?`.
 
 import { signal } from '@preact/signals';
+// Takes the login out of the fragment before it is read here.
+import './api';
 import { mayGoTo } from './keys/unsaved';
 
 export const fragment = signal(location.hash);

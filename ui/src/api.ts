@@ -168,6 +168,13 @@ const TIMEOUT_MS = 10_000;
 /** A proxy may serve several clusters below one origin, and none must get another's token. */
 const TOKEN_ITEM = `token ${location.pathname}`;
 
+// `kuberaft ui --kube` puts a token into the page's address. It leaves the address bar at once.
+const given = /^#login=([\w-]+)$/.exec(location.hash)?.[1];
+if (given !== undefined) {
+  sessionStorage.setItem(TOKEN_ITEM, given);
+  history.replaceState(null, '', location.pathname + location.search);
+}
+
 /** From the login. It lasts as long as the tab, and is no cookie, so no other site can make the browser send it. */
 export const token = signal(sessionStorage.getItem(TOKEN_ITEM));
 /** Why the node stopped accepting it. */

@@ -36,8 +36,13 @@
 {{- printf "%s-access" (include "kuberaft.fullname" .) }}
 {{- end }}
 
-{{- define "kuberaft.auth.isEnabled" -}}
-{{- if (default dict .Values.auth).enabled }}true{{ end }}
+{{/*
+"true" if the members serve clients while authentication is disabled. A release whose clients all need a certificate is closed
+already, so it gets no authentication unless the values ask for it.
+*/}}
+{{- define "kuberaft.auth.isOpen" -}}
+{{- $enabled := (.Values.auth).enabled }}
+{{- if ternary (not $enabled) (include "kuberaft.tls.requiresCertificate" .) (kindIs "bool" $enabled) }}true{{ end }}
 {{- end }}
 
 {{/*
@@ -73,6 +78,9 @@ members must go on verifying them as before. Empty without access to the cluster
 {{- define "kuberaft.auth.expectsServiceAccounts" -}}
 {{- $auth := default dict .Values.auth }}
 {{- if or $auth.enabled $auth.serviceAccounts $auth.audience $auth.tokenReview }}true{{ end }}
+{{- range include "kuberaft.applications" . | fromJsonArray }}
+{{- if .serviceAccount }}true{{ end }}
+{{- end }}
 {{- end }}
 
 {{/*
@@ -92,11 +100,15 @@ members get the default then too, unless it could override one from `extraEnvFro
 
 {{- define "kuberaft.auth.memberEnv" -}}
 {{- $auth := default dict .Values.auth }}
-{{- if include "kuberaft.auth.document" . }}
 - name: KUBERAFT_AUTH_CONFIGMAP
   value: {{ include "kuberaft.auth.configMap" . }}
-{{- end }}
-{{- if $auth.enabled }}
+- name: KUBERAFT_KUBE_CREDENTIALS
+  value: {{ include "kuberaft.fullname" . }}-credentials
+{{- if include "kuberaft.auth.isOpen" . }}
+- name: KUBERAFT_AUTH_REQUIRED
+  value: "false"
+{{- else if and $auth.enabled (.Values.follow).endpoints }}
+# A follower has its source's settings, whatever the ConfigMap declares.
 - name: KUBERAFT_AUTH_REQUIRED
   value: "true"
 {{- end }}
@@ -113,18 +125,6 @@ members get the default then too, unless it could override one from `extraEnvFro
   value: "-"
 - name: KUBERAFT_AUDIT_LEVEL
   value: {{ . }}
-{{- end }}
-{{- end }}
-
-{{/* The user of the release's jobs, if they have one. */}}
-{{- define "kuberaft.auth.adminEnv" -}}
-{{- with (default dict .Values.auth).adminSecretName }}
-- name: KUBERAFT_USER
-  valueFrom:
-    secretKeyRef: { name: {{ . }}, key: username }
-- name: KUBERAFT_PASSWORD
-  valueFrom:
-    secretKeyRef: { name: {{ . }}, key: password }
 {{- end }}
 {{- end }}
 

@@ -13,17 +13,26 @@ What backups, the archive and the restore share. After `helm upgrade --reuse-val
 app.kubernetes.io/component: archive
 {{- end }}
 
-{{/* Refuses a pod that members would not accept as an administrator. `value` names the section that runs it. */}}
-{{- define "kuberaft.admin.check" -}}
-{{- $value := .value }}
-{{- with .root }}
-{{- $hasCredentials := include "kuberaft.admin.env" . | trim }}
-{{- if and (include "kuberaft.auth.isEnabled" .) (not $hasCredentials) }}
-{{- include "kuberaft.reject" (list $.root (printf "with auth.enabled, %s.enabled needs tls.peer.mode=auto or auth.adminSecretName" $value)) }}
+{{/* "true" if the release has an archive that the values did not ask for. It then follows the members' settings. */}}
+{{- define "kuberaft.archive.isImplied" -}}
+{{- if and .Values.archive (kindIs "invalid" .Values.archive.enabled) .Values.persistence.enabled }}true{{ end }}
 {{- end }}
-{{- if not (or $hasCredentials (eq .Values.adminAccess "network") (and (include "kuberaft.tls.client" .) .Values.tls.client.requireCertificate)) }}
-{{- include "kuberaft.reject" (list $.root (printf "members give backups to administrators only: %s.enabled needs tls.peer.mode=auto, tls.client.requireCertificate=true with tls.enabled=true, or adminAccess=network" $value)) }}
+
+{{- define "kuberaft.archive.isEnabled" -}}
+{{- if or (.Values.archive).enabled (include "kuberaft.archive.isImplied" .) }}true{{ end }}
 {{- end }}
+
+{{/* How much log each member retains for the archiver. An implied archive must not keep a small release from being installed. */}}
+{{- define "kuberaft.archive.logRetention" -}}
+{{- $given := .Values.archive.logRetentionBytes }}
+{{- $size := include "kuberaft.bytes" .Values.persistence.size | int64 }}
+{{- if not (and $given .Values.persistence.enabled (gt (include "kuberaft.bytes" (trimSuffix "B" $given) | mul 2) $size)) }}
+{{- $given }}
+{{- else if include "kuberaft.archive.isImplied" . }}
+{{- div $size 4096 }}KiB
+{{- else }}
+{{- include "kuberaft.reject" (list . (printf "archive.logRetentionBytes (%s) is more than half of persistence.size (%s)" $given .Values.persistence.size)) }}
+{{- $given }}
 {{- end }}
 {{- end }}
 
@@ -48,20 +57,6 @@ app.kubernetes.io/component: archive
     items: [{ key: {{ default "key" $.Values.backupEncryption.key | quote }}, path: key }]
     defaultMode: 0440
 {{- end }}
-{{- end }}
-
-{{/* The optional flags of `snapshot restore`, each after a comma. */}}
-{{- define "kuberaft.restore.flags" -}}
-{{- $restore := .Values.restore }}
-{{- with $restore.toRevision }}
-{{- /* A number from a values file is a float, which prints with an exponent. */}}
-{{- printf ", --to-revision=%v" (ternary . (int64 .) (kindIs "string" .)) }}
-{{- end }}
-{{- with $restore.toTime }}, {{ printf "--to-time=%s" . | quote }}{{ end }}
-{{- with $restore.cluster }}, --cluster={{ . }}{{ end }}
-{{- with $restore.timeline }}, --timeline={{ int64 . }}{{ end }}
-{{- if $restore.acceptEnd }}, --accept-end{{ end }}
-{{- with include "kuberaft.encryption.flag" . }}, {{ . }}{{ end }}
 {{- end }}
 
 {{/* The claim of the backups or of the archive. */}}
@@ -97,7 +92,7 @@ spec:
   {{- end }}
   resources:
     requests:
-      {{- if not (or .persistence.size (include "kuberaft.claim.all" .root | fromJson)) }}
+      {{- if not (or .persistence.size (include "kuberaft.claim.isImplied" .) (include "kuberaft.claim.all" .root | fromJson)) }}
       # Rendered without access to the cluster, where a claim of this size may exist. For a new one, set
       # {{ .component }}.persistence.size: the retention needs {{ include "kuberaft.claim.neededGi" . }}Gi at the full quota.
       {{- end }}
@@ -108,10 +103,10 @@ spec:
 {{- include "kuberaft.backup" . | trunc 46 | trimSuffix "-" }}-check
 {{- end }}
 
-{{/* The CronJobs whose stuck runs the leader deletes, as a JSON list. The Role of chart 0.1.2 does not allow that; see _role.tpl. */}}
+{{/* The CronJobs whose stuck runs the leader deletes, as a JSON list. */}}
 {{- define "kuberaft.backup.watchedCronJobs" -}}
 {{- $names := list }}
-{{- if and .Values.backup.enabled (ne (toString .Values.backup.deleteStuckJobs) "false") (not (include "kuberaft.role.hasOldRules" .)) }}
+{{- if and .Values.backup.enabled (ne (toString .Values.backup.deleteStuckJobs) "false") }}
 {{- $names = list (include "kuberaft.backup" .) (and .Values.backup.check.schedule (include "kuberaft.backup.check" .)) }}
 {{- end }}
 {{- compact $names | toJson }}

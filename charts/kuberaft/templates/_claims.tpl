@@ -15,7 +15,13 @@ The claims for backups and the archive, and their sizes. Unless noted, a templat
 {{/* "true" if the values put a component's files on the chart's own claim. Takes the context and the component. */}}
 {{- define "kuberaft.claim.isUsed" -}}
 {{- $values := get (first .).Values (last .) | default dict }}
-{{- if and $values.enabled (not ($values.objectStore).url) (not ($values.persistence).existingClaim) }}true{{ end }}
+{{- $isEnabled := or $values.enabled (include "kuberaft.claim.isImplied" (dict "root" (first .) "component" (last .))) }}
+{{- if and $isEnabled (not ($values.objectStore).url) (not ($values.persistence).existingClaim) }}true{{ end }}
+{{- end }}
+
+{{/* "true" for the claim of an implied archive, which is like a member's unless the values say otherwise. */}}
+{{- define "kuberaft.claim.isImplied" -}}
+{{- if eq .component "archive" }}{{ include "kuberaft.archive.isImplied" .root }}{{ end }}
 {{- end }}
 
 {{/*
@@ -39,6 +45,9 @@ Helm would try to remove the immutable field on the way there or back.
 {{- $class := dig "spec" "storageClassName" "" $live }}
 {{- $wasStated := eq (get $before $component) $class }}
 {{- if $isUsed }}
+{{- if and (include "kuberaft.claim.isImplied" $claim) (or (not $live) (eq $class $.Values.persistence.storageClassName)) }}
+{{- $given = default $.Values.persistence.storageClassName $given }}
+{{- end }}
 {{- $_ := set $claims $component (default (ternary $class "" $wasStated) $given) }}
 {{- else if include "kuberaft.claim.stays" (list $ $live) }}
 {{- if not (hasKey $before $component) }}
@@ -103,6 +112,8 @@ StatefulSet is recreated. A user who has never had such a claim may lack the rig
 {{- ternary $given $live (gt (include "kuberaft.bytes" $given | int64) (include "kuberaft.bytes" $live | int64)) }}
 {{- else if or $given $live }}
 {{- or $given $live }}
+{{- else if include "kuberaft.claim.isImplied" . }}
+{{- .root.Values.persistence.size }}
 {{- else if include "kuberaft.claim.all" .root | fromJson }}
 {{- /* A long retention must not order terabytes unasked. */}}
 {{- include "kuberaft.claim.neededGi" . | max 10 | min 100 }}Gi

@@ -77,6 +77,9 @@
 {{- if .Values.image.digest }}
 {{- printf "%s@%s" $repository .Values.image.digest }}
 {{- else }}
+{{- if regexMatch `^v?0\.1\.[0-9]+$` (toString .Values.image.tag) }}
+{{- include "kuberaft.reject" (list . (printf "image.tag=%s is too old for this chart: its members would serve every client. Remove the value, or use the chart of that version" .Values.image.tag)) }}
+{{- end }}
 {{- printf "%s:%s" $repository (default .Chart.AppVersion .Values.image.tag) }}
 {{- end }}
 {{- end }}
@@ -164,13 +167,16 @@
   value: /var/lib/kuberaft/data
 - name: KUBERAFT_CLIENT_ADDR
   value: "[::]:{{ .Values.ports.client }}"
+# A name that the certificate has, unlike the pod's address.
+- name: KUBERAFT_ADVERTISE_CLIENT_ADDR
+  value: "$(KUBERAFT_NAME).{{ include "kuberaft.headless" . }}.{{ .Release.Namespace }}.svc:{{ .Values.ports.client }}"
 - name: KUBERAFT_PEER_ADDR
   value: "[::]:{{ .Values.ports.peer }}"
 - name: KUBERAFT_OPS_ADDR
   value: "[::]:{{ .Values.ports.ops }}"
 - name: KUBERAFT_ETCD_ADDR
   value: "[::]:{{ .Values.ports.etcd }}"
-{{- if and (ne (int .Values.ports.client) 7001) (not (include "kuberaft.tls.client" .)) }}
+{{- if and (ne (int .Values.ports.client) 7001) (not (include "kuberaft.tls.isRequired" .)) }}
 # For commands that are given in the pod.
 - name: KUBERAFT_ENDPOINTS
   value: "127.0.0.1:{{ .Values.ports.client }}"
@@ -223,9 +229,9 @@
 - name: KUBERAFT_FINALIZE_AFTER
   value: {{ quote . }}
 {{- end }}
-{{- if (.Values.archive).enabled }}
+{{- if include "kuberaft.archive.isEnabled" . }}
 - name: KUBERAFT_LOG_RETENTION_BYTES
-  value: {{ .Values.archive.logRetentionBytes }}
+  value: {{ include "kuberaft.archive.logRetention" . }}
 {{- end }}
 {{- with include "kuberaft.cpuResource" . }}
 # Rounded up to whole cores. The divisor is explicit because GitOps tools see the API server's default as drift.
@@ -260,10 +266,10 @@
 {{- $resource }}
 {{- end }}
 
-{{/* What a mesh or a load balancer is told of the ports for clients. Nothing without TLS: they take HTTP/1.1 and gRPC, and a
+{{/* What a mesh or a load balancer is told of the ports for clients. Nothing unless TLS is required: they take HTTP/1.1 and gRPC, and a
 mesh would carry only the one that is declared. */}}
 {{- define "kuberaft.clientProtocol" -}}
-{{- if include "kuberaft.tls.client" . }}https{{ end }}
+{{- if include "kuberaft.tls.isRequired" . }}https{{ end }}
 {{- end }}
 
 {{/* Whether Services have IPv4, IPv6 or both. */}}

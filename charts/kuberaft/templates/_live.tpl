@@ -30,9 +30,6 @@ That is why the StatefulSet, which every chart has read, carries what one revisi
 {{- with include "kuberaft.claims" . | fromJson }}
 {{- $_ := set $found "kuberaft.io/claims" (toJson .) }}
 {{- end }}
-{{- with include "kuberaft.role.keptLabels" . }}
-{{- $_ := set $found "kuberaft.io/role-labels" . }}
-{{- end }}
 {{- with include "kuberaft.accounts.haveChanged" . }}
 {{- $_ := set $found "kuberaft.io/account-changed" . }}
 {{- end }}

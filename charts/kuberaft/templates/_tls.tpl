@@ -1,6 +1,16 @@
-{{/* "true" where the client port speaks TLS. */}}
-{{- define "kuberaft.tls.client" -}}
+{{/* "true" where the client port refuses plain text. */}}
+{{- define "kuberaft.tls.isRequired" -}}
 {{- if and .Values.tls.enabled .Values.tls.client.enabled }}true{{ end }}
+{{- end }}
+
+{{/* "true" where the client port's certificate comes from a Secret. Otherwise the members issue it, unless the port has no TLS. */}}
+{{- define "kuberaft.tls.isMounted" -}}
+{{- $tls := .Values.tls }}
+{{- if and (include "kuberaft.tls.isRequired" .) (or $tls.certManager.enabled $tls.selfSigned.enabled $tls.secretName $tls.client.secretName) }}true{{ end }}
+{{- end }}
+
+{{- define "kuberaft.tls.requiresCertificate" -}}
+{{- if and (include "kuberaft.tls.isRequired" .) .Values.tls.client.requireCertificate }}true{{ end }}
 {{- end }}
 
 {{/*
@@ -38,7 +48,7 @@ tls.peer.mode is auto, certificates that the other values name for this port are
 {{- if or .Values.tls.certManager.enabled .Values.tls.selfSigned.enabled }}
 {{- printf "%s-client-tls" (include "kuberaft.fullname" .) }}
 {{- else }}
-{{- required "tls.enabled needs tls.selfSigned.enabled, tls.certManager.enabled, tls.secretName or tls.client.secretName" (default .Values.tls.secretName .Values.tls.client.secretName) }}
+{{- default .Values.tls.secretName .Values.tls.client.secretName }}
 {{- end }}
 {{- end }}
 
@@ -59,55 +69,35 @@ tls.peer.mode is auto, certificates that the other values name for this port are
 {{- end }}
 {{- end }}
 
-{{/* Names of the client port's certificate, as a list. `source` has clusterDomain and further dnsNames. */}}
+{{/* The DNS names of the client port, as a list, for whoever issues its certificate. */}}
 {{- define "kuberaft.tls.clientNames" -}}
-{{- $name := include "kuberaft.fullname" .root }}
-{{- $headless := include "kuberaft.headless" .root }}
+{{- $tls := .Values.tls }}
+{{- $source := ternary $tls.certManager (ternary $tls.selfSigned dict $tls.selfSigned.enabled) $tls.certManager.enabled }}
+{{- $domain := without (compact (list $source.clusterDomain $tls.clusterDomain)) "cluster.local" | first | default "cluster.local" }}
+{{- $name := include "kuberaft.fullname" . }}
+{{- $headless := include "kuberaft.headless" . }}
 {{- $names := list }}
 {{- range $service := list $name (printf "%s-leader" $name) $headless (printf "*.%s" $headless) }}
 {{- if not (hasPrefix "*" $service) }}
 {{- $names = append $names $service }}
 {{- end }}
-{{- range list "" ".svc" (printf ".svc.%s" $.source.clusterDomain) }}
-{{- $names = append $names (printf "%s.%s%s" $service $.root.Release.Namespace .) }}
+{{- range list "" ".svc" (printf ".svc.%s" $domain) }}
+{{- $names = append $names (printf "%s.%s%s" $service $.Release.Namespace .) }}
 {{- end }}
 {{- end }}
-{{- concat $names (list "localhost") (default list .source.dnsNames) | toYaml }}
-{{- end }}
-
-{{/* Before the address of a client port. */}}
-{{- define "kuberaft.scheme" -}}
-{{- if include "kuberaft.tls.client" . }}https{{ else }}http{{ end }}
+{{- concat $names (list "localhost") (default list $source.dnsNames) (default list $tls.dnsNames) | uniq | toYaml }}
 {{- end }}
 
-{{/* What the client commands of kuberaft need in a pod: environment, mounts, volumes. Empty without TLS. */}}
-{{- define "kuberaft.tls.clientEnv" -}}
-{{- if include "kuberaft.tls.client" . }}
-- name: KUBERAFT_TLS_CA
-  value: /etc/kuberaft/tls/client/ca.crt
-{{- if .Values.tls.client.requireCertificate }}
-- name: KUBERAFT_TLS_CERT
-  value: /etc/kuberaft/tls/client/tls.crt
-- name: KUBERAFT_TLS_KEY
-  value: /etc/kuberaft/tls/client/tls.key
-{{- end }}
-{{- end }}
+{{/* The URL of one of the release's Services. Takes the context, the suffix of the Service's name, and the port's name. */}}
+{{- define "kuberaft.url" -}}
+{{- $root := first . }}
+{{- $scheme := ternary "https" "http" $root.Values.tls.client.enabled }}
+{{- printf "%s://%s%s.%s.svc:%v" $scheme (include "kuberaft.fullname" $root) (index . 1) $root.Release.Namespace (get $root.Values.ports (last .)) }}
 {{- end }}
 
-{{- define "kuberaft.tls.clientMounts" -}}
-{{- if include "kuberaft.tls.client" . }}
-- name: client-tls
-  mountPath: /etc/kuberaft/tls/client
-  readOnly: true
-{{- end }}
-{{- end }}
-
-{{- define "kuberaft.tls.clientVolumes" -}}
-{{- if include "kuberaft.tls.client" . }}
-- name: client-tls
-  secret:
-    secretName: {{ include "kuberaft.tls.clientSecret" . }}
-{{- end }}
+{{/* The URL for the release's own pods. */}}
+{{- define "kuberaft.ownUrl" -}}
+{{- printf "%s://%s:%v" (ternary "https" "http" .Values.tls.client.enabled) (include "kuberaft.fullname" .) .Values.ports.client }}
 {{- end }}
 
 {{/* What a member needs. */}}
@@ -132,44 +122,56 @@ tls.peer.mode is auto, certificates that the other values name for this port are
   value: {{ . | quote }}
 {{- end }}
 {{- end }}
-{{- if include "kuberaft.tls.client" . }}
+{{- if include "kuberaft.tls.isMounted" . }}
 - name: KUBERAFT_CLIENT_TLS_CERT
   value: /etc/kuberaft/tls/client/tls.crt
 - name: KUBERAFT_CLIENT_TLS_KEY
   value: /etc/kuberaft/tls/client/tls.key
-{{- if .Values.tls.client.requireCertificate }}
 - name: KUBERAFT_CLIENT_TLS_CLIENT_CA
   value: /etc/kuberaft/tls/client/ca.crt
+- name: KUBERAFT_TLS_CA
+  value: /etc/kuberaft/tls/client/ca.crt
+{{- else if .Values.tls.client.enabled }}
+{{- if include "kuberaft.tls.requiresCertificate" . }}
+{{- fail "tls.client.requireCertificate needs a CA that signs for clients: set tls.certManager.enabled, tls.selfSigned.enabled, tls.secretName or tls.client.secretName" }}
 {{- end }}
+- name: KUBERAFT_KUBE_TLS_NAMES
+  value: {{ concat (include "kuberaft.tls.clientNames" . | fromYamlArray) (list "127.0.0.1" "::1" "$(KUBERAFT_POD_IP)") | join "," | quote }}
+{{- end }}
+{{- if include "kuberaft.tls.isRequired" . }}
+- name: KUBERAFT_CLIENT_TLS_REQUIRE
+  value: {{ if include "kuberaft.tls.requiresCertificate" . }}certificate{{ else }}tls{{ end }}
 # For `kubectl exec`: commands ask the member of the pod that they run in.
 - name: KUBERAFT_ENDPOINTS
   value: "https://localhost:{{ .Values.ports.client }}"
-{{ include "kuberaft.tls.clientEnv" . | trim }}
 {{- end }}
 {{- end }}
 
-{{/* By what the release's jobs show that they administer the cluster: environment, mounts, volumes. */}}
-{{- define "kuberaft.admin.env" -}}
-{{- if eq (include "kuberaft.tls.peerMode" .) "auto" }}
+{{/* How the release's own pods verify the members and administer the cluster: environment, mounts, volumes. */}}
+{{- define "kuberaft.admin.env" }}
 - name: KUBERAFT_PEER_SECRET_FILE
-  value: /etc/kuberaft/peer/secret
+  value: /etc/kuberaft/administrator/secret
+{{- if .Values.tls.client.enabled }}
+- name: KUBERAFT_TLS_CA
+  value: /etc/kuberaft/administrator/ca.crt
 {{- end }}
-{{- include "kuberaft.auth.adminEnv" . }}
 {{- end }}
 
-{{- define "kuberaft.admin.mounts" -}}
-{{- if eq (include "kuberaft.tls.peerMode" .) "auto" }}
-- name: peer-secret
-  mountPath: /etc/kuberaft/peer
+{{- define "kuberaft.admin.mounts" }}
+- name: administrator
+  mountPath: /etc/kuberaft/administrator
   readOnly: true
 {{- end }}
-{{- end }}
 
-{{- define "kuberaft.admin.volumes" -}}
-{{- if eq (include "kuberaft.tls.peerMode" .) "auto" }}
-- name: peer-secret
+{{- define "kuberaft.admin.volumes" }}
+- name: administrator
   secret:
-    secretName: {{ include "kuberaft.peerSecret" . }}
+    secretName: {{ include "kuberaft.fullname" . }}-administrator
     defaultMode: 0440
-{{- end }}
+    {{- /* The Secret is empty until a member fills it. With its keys named, the pod waits instead of crashing. */}}
+    items:
+      - { key: secret, path: secret }
+      {{- if .Values.tls.client.enabled }}
+      - { key: ca.crt, path: ca.crt }
+      {{- end }}
 {{- end }}

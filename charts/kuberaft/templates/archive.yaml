@@ -1,5 +1,4 @@
-{{- if (.Values.archive).enabled }}
-{{- include "kuberaft.admin.check" (dict "root" . "value" "archive") }}
+{{- if include "kuberaft.archive.isEnabled" . }}
 {{- $archive := .Values.archive }}
 {{- range $value := list "interval" "baseInterval" "logRetentionBytes" "objectStore" "persistence" }}
 {{- if not (get $archive $value) }}
@@ -21,26 +20,15 @@
 {{- include "kuberaft.reject" (list $ (printf "backup and archive both use %s, where archive.keepFor would override the backups' retention: give them separate places" $backups)) }}
 {{- end }}
 {{- end }}
-{{- if .Values.persistence.enabled }}
-{{- $retained := include "kuberaft.bytes" (trimSuffix "B" $archive.logRetentionBytes) | int64 }}
-{{- if gt (mul 2 $retained) (include "kuberaft.bytes" .Values.persistence.size | int64) }}
-{{- include "kuberaft.reject" (list $ (printf "archive.logRetentionBytes (%s) is more than half of persistence.size (%s)" $archive.logRetentionBytes .Values.persistence.size)) }}
-{{- end }}
-{{- end }}
 {{- range $label, $_ := include "kuberaft.archive.selectorLabels" . | fromYaml }}
 {{- if hasKey (default dict $archive.podLabels) $label }}
 {{- include "kuberaft.reject" (list $ (printf "archive.podLabels cannot set %s, which selects the archiver's pod" $label)) }}
 {{- end }}
 {{- end }}
 
-{{- $env := print (include "kuberaft.admin.env" .) (include "kuberaft.tls.clientEnv" .) (include "kuberaft.objectStore.env" $store) | fromYamlArray }}
-{{- $mounts := print (include "kuberaft.admin.mounts" .) (include "kuberaft.tls.clientMounts" .) (include "kuberaft.encryption.mounts" .) | fromYamlArray }}
-{{- $volumes := include "kuberaft.admin.volumes" . | fromYamlArray }}
-{{- range $volumes }}
-{{- /* The members' Secret is empty until the first of them fills it. With its key named, the pod waits instead of crashing. */}}
-{{- $_ := set .secret "items" (list (dict "key" "secret" "path" "secret")) }}
-{{- end }}
-{{- $volumes = concat $volumes (print (include "kuberaft.tls.clientVolumes" .) (include "kuberaft.encryption.volumes" .) | fromYamlArray) }}
+{{- $env := print (include "kuberaft.admin.env" .) (include "kuberaft.objectStore.env" $store) | fromYamlArray }}
+{{- $mounts := print (include "kuberaft.admin.mounts" .) (include "kuberaft.encryption.mounts" .) | fromYamlArray }}
+{{- $volumes := print (include "kuberaft.admin.volumes" .) (include "kuberaft.encryption.volumes" .) | fromYamlArray }}
 {{- if not $store.url }}
 {{- $mounts = prepend $mounts (dict "name" "archive" "mountPath" "/archive") }}
 {{- $volumes = prepend $volumes (dict "name" "archive" "persistentVolumeClaim" (dict "claimName" $claim)) }}
@@ -110,8 +98,13 @@ spec:
             {{- with $archive.keepFor }}
             - --keep-for={{ . }}
             {{- end }}
+            {{- if include "kuberaft.claim.isUsed" (list . "archive") }}
+            {{- $size := include "kuberaft.claim.size" (dict "root" . "name" $name "component" "archive" "persistence" $archive.persistence) }}
+            # The rest is for the file system.
+            - --max-bytes={{ div (include "kuberaft.bytes" $size | mul 9) 10240 }}KiB
+            {{- end }}
             - --metrics-addr=[::]:{{ .Values.ports.ops }}
-            - --endpoints={{ include "kuberaft.scheme" . }}://{{ include "kuberaft.fullname" . }}:{{ .Values.ports.client }}
+            - --endpoints={{ include "kuberaft.ownUrl" . }}
             {{- with include "kuberaft.encryption.flag" . }}
             - {{ . }}
             {{- end }}
@@ -130,7 +123,7 @@ spec:
           # The port opens once the flags and the key are accepted. Alerts, not probes, report an archive that falls behind.
           readinessProbe:
             httpGet: { path: /metrics, port: ops }
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 5
           resources:
             {{- toYaml $archive.resources | nindent 12 }}
@@ -140,12 +133,27 @@ spec:
           volumeMounts:
             {{- toYaml . | nindent 12 }}
           {{- end }}
-      {{- range $field := list "nodeSelector" "tolerations" "affinity" }}
-      {{- with get $archive $field }}
+      {{- $ofMembers := ternary (pick .Values "nodeSelector" "tolerations") dict (eq (include "kuberaft.archive.isImplied" .) "true") }}
+      {{- range $field := list "nodeSelector" "tolerations" }}
+      {{- with get $archive $field | default (get $ofMembers $field) }}
       {{ $field }}:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- end }}
+      affinity:
+        {{- with $archive.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        # So that a lost node does not take a member's volume and the archive.
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "kuberaft.selectorLabels" . | nindent 20 }}
+        {{- end }}
       {{- with $volumes }}
       volumes:
         {{- toYaml . | nindent 8 }}

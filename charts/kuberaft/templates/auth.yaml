@@ -13,13 +13,9 @@
 {{- end }}
 {{- end }}
 {{- end }}
-{{- if and $auth.adminSecretName (eq (include "kuberaft.tls.peerMode" .) "auto") }}
-{{- include "kuberaft.reject" (list $ "auth.adminSecretName has no use here: this release's jobs authenticate with the members' secret") }}
+{{- if and (eq .Values.adminAccess "network") (not (include "kuberaft.auth.isOpen" .)) }}
+{{- include "kuberaft.reject" (list $ "adminAccess=network has no effect unless auth.enabled=false: remove it, and use `--kube` or a user with the role root") }}
 {{- end }}
-{{- if and $auth.enabled (eq .Values.adminAccess "network") }}
-{{- include "kuberaft.reject" (list $ "adminAccess=network has no effect with auth.enabled: grant administrators the role root") }}
-{{- end }}
-{{- with include "kuberaft.auth.document" . }}
 # The leader applies it within seconds of a change; no pod restarts.
 apiVersion: v1
 kind: ConfigMap
@@ -30,8 +26,9 @@ metadata:
     {{- include "kuberaft.labels" $ | nindent 4 }}
 data:
   access.yaml: |
-    {{- . | nindent 4 }}
-{{- end }}
+    {{- include "kuberaft.auth.document" . | default "{}" | nindent 4 }}
+  applications.json: |
+    {{- include "kuberaft.applications" . | nindent 4 }}
 {{- if include "kuberaft.auth.bindsReviews" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

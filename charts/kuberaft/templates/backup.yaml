@@ -1,5 +1,4 @@
 {{- if .Values.backup.enabled }}
-{{- include "kuberaft.admin.check" (dict "root" . "value" "backup") }}
 {{- $backup := .Values.backup }}
 {{- $name := include "kuberaft.backup" . }}
 {{- $claim := default $name $backup.persistence.existingClaim }}
@@ -15,9 +14,9 @@
 {{- $mounts := "" }}
 {{- $volumes := "" }}
 {{- if $isSave }}
-{{- $env = printf "%s%s%s" (include "kuberaft.admin.env" .) (include "kuberaft.tls.clientEnv" .) $env }}
-{{- $mounts = printf "%s%s" (include "kuberaft.admin.mounts" .) (include "kuberaft.tls.clientMounts" .) }}
-{{- $volumes = printf "%s%s" (include "kuberaft.admin.volumes" .) (include "kuberaft.tls.clientVolumes" .) }}
+{{- $env = print (include "kuberaft.admin.env" .) $env }}
+{{- $mounts = include "kuberaft.admin.mounts" . }}
+{{- $volumes = include "kuberaft.admin.volumes" . }}
 {{- end }}
 {{- $mounts = print $mounts (include "kuberaft.encryption.mounts" .) }}
 {{- $volumes = print $volumes (include "kuberaft.encryption.volumes" .) }}
@@ -106,7 +105,7 @@ spec:
                 {{- with $backup.keepFor }}
                 - --keep-for={{ . }}
                 {{- end }}
-                - --endpoints={{ include "kuberaft.scheme" . }}://{{ include "kuberaft.fullname" . }}:{{ .Values.ports.client }}
+                - --endpoints={{ include "kuberaft.ownUrl" . }}
                 # Until a node begins to send; retries take care of the rest.
                 - --timeout=30s
                 {{- else }}

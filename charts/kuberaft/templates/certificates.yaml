@@ -1,5 +1,5 @@
 {{- $ofPeers := eq (include "kuberaft.tls.peerMode" .) "certManager" }}
-{{- $ofClients := and (include "kuberaft.tls.client" .) .Values.tls.certManager.enabled }}
+{{- $ofClients := and (include "kuberaft.tls.isRequired" .) .Values.tls.certManager.enabled }}
 {{- if or $ofPeers $ofClients }}
 {{- $headless := include "kuberaft.headless" . }}
 {{- $namespace := .Release.Namespace }}
@@ -51,7 +51,7 @@ spec:
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
   usages: [digital signature, server auth, client auth]
   dnsNames:
-    {{- include "kuberaft.tls.clientNames" (dict "root" . "source" $certManager) | nindent 4 }}
+    {{- include "kuberaft.tls.clientNames" . | nindent 4 }}
   ipAddresses: [127.0.0.1]
 {{- end }}
 {{- end }}

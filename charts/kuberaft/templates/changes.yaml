@@ -13,14 +13,16 @@ for each one, and a check that is skipped reads nothing from the cluster.
 {{- if ne (get .live.spec.selector.matchLabels "app.kubernetes.io/name") (include "kuberaft.name" $root) }}
 {{- print "nameOverride cannot change, because the StatefulSet selects its pods by it" }}
 {{- end }}
-{{- else if not (or $root.Values.restore.url ($root.Values.follow).endpoints) }}
+{{- else if not (or $root.Values.restore.url $root.Values.restore.claim ($root.Values.follow).endpoints) }}
 {{- $why := "" }}
 {{- range (lookup "apps/v1" "StatefulSet" $root.Release.Namespace "").items }}
 {{- $labels := default dict .metadata.labels }}
 {{- /* A parent chart may be adding a second cluster, under another alias. */}}
 {{- $hasAlias := and (regexMatch (printf "^%s-[0-9]+[.]" $root.Chart.Name) (get $labels "helm.sh/chart")) (lt (splitList "/charts/" $root.Template.BasePath | len) 3) }}
 {{- $isOfRelease := eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $root.Release.Name }}
-{{- if and (eq (get $labels "app.kubernetes.io/component") "member") (or (include "kuberaft.owns" (list $root .)) (and $isOfRelease $hasAlias)) }}
+{{- /* Helm renders deeper charts first, so one that still has this StatefulSet has recorded its name; see siblings.yaml. */}}
+{{- $isOfSibling := hasKey $root.Release (print "kuberaft: the name " .metadata.name) }}
+{{- if and (eq (get $labels "app.kubernetes.io/component") "member") (not $isOfSibling) (or (include "kuberaft.owns" (list $root .)) (and $isOfRelease $hasAlias)) }}
 {{- $why = printf "nameOverride and fullnameOverride cannot change: the volumes belong to the StatefulSet %s, and %s would start empty. To rename a cluster, restore its backup into a new release" .metadata.name $.new.metadata.name }}
 {{- end }}
 {{- end }}
@@ -146,7 +148,28 @@ The keys count, and not the certificates, because a CA that is renewed with its 
 {{/* Takes a pod's settings. Returns what its clients must know, by what it is called in the values, as JSON. */}}
 {{- define "kuberaft.changes.contract" }}
 {{- $port := get .env "KUBERAFT_CLIENT_ADDR" | splitList ":" | last }}
-{{- dict "ports.client" $port "tls.enabled" (hasKey .env "KUBERAFT_CLIENT_TLS_CERT") "auth.enabled" (get .env "KUBERAFT_AUTH_REQUIRED") | toJson }}
+{{- $needsTls := or (hasKey .env "KUBERAFT_CLIENT_TLS_CERT") (hasKey .env "KUBERAFT_CLIENT_TLS_REQUIRE") }}
+{{- dict "ports.client" $port "tls.enabled" $needsTls "auth.enabled" (include "kuberaft.changes.isOpen" .) | toJson }}
+{{- end }}
+
+{{/* Takes a pod's settings. "true" if it serves without authentication. Before chart 0.2, that was the default. */}}
+{{- define "kuberaft.changes.isOpen" }}
+{{- if eq (dig "KUBERAFT_AUTH_REQUIRED" (hasKey .env "KUBERAFT_KUBE_CREDENTIALS" | toString) .env) "false" }}true{{ end }}
+{{- end }}
+
+{{/*
+An open release must be left open or closed by choice. Values with users may go with `kuberaft auth enable`, which no template can
+see. The first new member makes the same check on the real state, so skipping this one is safe.
+*/}}
+{{- define "kuberaft.changes.access" }}
+{{- $auth := default dict .root.Values.auth }}
+{{- $old := include "kuberaft.live.template" .root | fromJson }}
+{{- $new := include "kuberaft.podSettings" .new.spec.template.spec | fromJson }}
+{{- $mayBeClosed := and (or $auth.users $auth.serviceAccounts) (not (hasKey $old.env "KUBERAFT_AUTH_REQUIRED")) }}
+{{- $hasChosen := or (kindIs "bool" $auth.enabled) (hasKey $new.env "KUBERAFT_AUTH_REQUIRED") }}
+{{- if and .live (include "kuberaft.changes.isOpen" $old) (not $mayBeClosed) (not $hasChosen) }}
+{{- print "this release does not require authentication, and the chart's default does. Set auth.enabled=false to leave it open while you give its clients their Secrets, or auth.enabled=true to refuse clients without credentials now (docs/access.md#closing-an-open-release)" }}
+{{- end }}
 {{- end }}
 
 {{/* Takes a size as the program reads it. Any other spelling counts as 0, and is left to the program. */}}
@@ -235,7 +258,7 @@ The keys count, and not the certificates, because a CA that is renewed with its 
 {{- if .Release.IsUpgrade }}
 {{- $live := include "kuberaft.live.statefulSet" . | fromJson }}
 {{- $both := dict "root" . "live" $live "new" (include (print .Template.BasePath "/statefulset.yaml") . | fromYaml) }}
-{{- range $check := list "names" "volumes" "limits" "claims" "services" "partition" "maxMembers" "peers" }}
+{{- range $check := list "names" "volumes" "limits" "claims" "services" "partition" "maxMembers" "peers" "access" }}
 {{- if not (get (default dict $.Values.skipChecks) $check) }}
 {{- with include (print "kuberaft.changes." $check) $both }}
 {{- fail (printf "%s. Nothing was changed. See docs/changing-values.md, or set skipChecks.%s=true to upgrade anyway" . $check) }}

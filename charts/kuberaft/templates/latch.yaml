@@ -8,3 +8,8 @@ metadata:
   labels:
     {{- include "kuberaft.labels" . | nindent 4 }}
     app.kubernetes.io/component: latch
+  {{- with .Values.restore.claim }}
+  annotations:
+    # Pods without data then wait for the restore, instead of forming an empty cluster.
+    kuberaft.io/restore-from: {{ quote . }}
+  {{- end }}

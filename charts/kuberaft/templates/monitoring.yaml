@@ -1,6 +1,6 @@
 {{- if .Values.metrics.serviceMonitor.enabled }}
 {{- $monitors := dict "peers" (include "kuberaft.fullname" .) }}
-{{- if (.Values.archive).enabled }}
+{{- if include "kuberaft.archive.isEnabled" . }}
 {{- $_ := set $monitors "archive" (include "kuberaft.archive" .) }}
 {{- end }}
 {{- range $component, $name := $monitors }}
@@ -63,7 +63,7 @@ spec:
   {{- if (.Values.backup).enabled }}
   {{- $rules = printf "%s%s" $rules (.Files.Get "alerts/backup.yaml" | splitList "groups:\n" | last | replace "BACKUP" (include "kuberaft.backup" .)) }}
   {{- end }}
-  {{- if (.Values.archive).enabled }}
+  {{- if include "kuberaft.archive.isEnabled" . }}
   {{- $rules = printf "%s%s" $rules (.Files.Get "alerts/archive.yaml" | splitList "groups:\n" | last) }}
   {{- end }}
   {{- $rules = $rules | replace "NAMESPACE" .Release.Namespace | replace "RELEASE" (include "kuberaft.releaseLabel" .) }}
@@ -89,7 +89,7 @@ spec:
   {{- end }}
   {{- $numbers := deepCopy (default dict .Values.metrics.prometheusRule.thresholds) }}
   {{- $excluded := default list .Values.metrics.prometheusRule.excludeRules }}
-  {{- if and (.Values.archive).enabled .Values.archive.interval $numbers.archiveSeconds (not (has "KuberaftArchiveStale" $excluded)) }}
+  {{- if and (include "kuberaft.archive.isEnabled" .) .Values.archive.interval $numbers.archiveSeconds (not (has "KuberaftArchiveStale" $excluded)) }}
   {{- $interval := .Values.archive.interval }}
   {{- $seconds := mulf (regexFind "^[0-9]+" $interval) (get (dict "ms" 0.001 "s" 1 "m" 60) (regexFind "[a-z]+$" $interval)) }}
   {{- if gt (mulf 2 $seconds) (float64 $numbers.archiveSeconds) }}

@@ -56,7 +56,7 @@ spec:
     {{- include "kuberaft.reject" (list $ "networkPolicy.sidecarFrom has no effect: no container of extraContainers declares a port of its own") }}
     {{- end }}
     {{- end }}
-{{- if (.Values.archive).enabled }}
+{{- if include "kuberaft.archive.isEnabled" . }}
 ---
 # The archiver serves only metrics. The members' policy admits it to the client port, like every pod of the release.
 apiVersion: networking.k8s.io/v1

@@ -8,7 +8,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- include "kuberaft.role.labels" . | nindent 4 }}
+    {{- include "kuberaft.labels" . | nindent 4 }}
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -36,9 +36,6 @@ rules:
       {{- range $i := until $pods }}
       - data-{{ $name }}-{{ $i }}
       {{- end }}
-    {{- if include "kuberaft.role.keptLabels" . }}
-    verbs: [get]
-    {{- else }}
     # The leader notes the cluster's ID on them, so that the latch outlasts an uninstall.
     verbs: [get, patch]
   # These show that a cluster has existed, even if today's values no longer use them.
@@ -46,29 +43,33 @@ rules:
     resources: [persistentvolumeclaims]
     resourceNames: [{{ include "kuberaft.backup" . }}, {{ include "kuberaft.archive" . }}]
     verbs: [get]
-    {{- end }}
   {{- end }}
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ include "kuberaft.latch" . }}]
     verbs: [get, patch]
+  {{- $filled := list (print $name "-credentials") (print $name "-administrator") }}
   {{- if eq (include "kuberaft.tls.peerMode" .) "auto" }}
+  {{- $filled = append $filled (include "kuberaft.peerSecret" .) }}
+  {{- end }}
+  {{- range include "kuberaft.applications" . | fromJsonArray }}
+  {{- if eq .namespace $.Release.Namespace }}
+  {{- $filled = append $filled .secretName }}
+  {{- end }}
+  {{- end }}
   - apiGroups: [""]
     resources: [secrets]
-    resourceNames: [{{ include "kuberaft.peerSecret" . }}]
+    resourceNames: {{ toJson $filled }}
     verbs: [get, patch]
-  {{- end }}
-  {{- with include "kuberaft.auth.document" . }}
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [{{ include "kuberaft.auth.configMap" $ }}]
+    resourceNames: [{{ include "kuberaft.auth.configMap" . }}]
     verbs: [get]
-  {{- with include "kuberaft.auth.passwordSecrets" . | fromJsonArray }}
+  {{- with include "kuberaft.auth.document" . | include "kuberaft.auth.passwordSecrets" | fromJsonArray }}
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: {{ toJson . }}
     verbs: [get]
-  {{- end }}
   {{- end }}
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -83,11 +84,7 @@ rules:
     resources: [jobs]
     verbs: [get, delete]
   {{- end }}
-  {{- if include "kuberaft.role.hasOldRules" . }}
-  - apiGroups: [events.k8s.io]
-  {{- else }}
-  - apiGroups: [""{{ if or (include "kuberaft.role.hasOldProgram" .) (include "kuberaft.role.keptLabels" .) }}, events.k8s.io{{ end }}]
-  {{- end }}
+  - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
 ---
@@ -97,7 +94,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- include "kuberaft.role.labels" . | nindent 4 }}
+    {{- include "kuberaft.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role

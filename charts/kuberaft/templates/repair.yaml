@@ -3,8 +3,8 @@
 {{- include "kuberaft.reject" (list $ "repairJob.mode=always needs persistence.enabled: replacing the pods would delete their data") }}
 {{- end }}
 {{- $isWanted := or (eq $mode "always") (and (eq $mode "upgrade") .Release.IsUpgrade) }}
-{{- /* A recovery stops and starts the pods itself. */}}
-{{- if and $isWanted .Values.persistence.enabled (not (.Values.recover).cluster) }}
+{{- /* A recovery or a restore stops and starts the pods itself. */}}
+{{- if and $isWanted .Values.persistence.enabled (not (or (.Values.recover).cluster .Values.restore.claim)) }}
 {{- $args := list "repair-rollout" (printf "--kube=%s" (include "kuberaft.fullname" .)) }}
 {{- /* A GitOps tool would create a Job again that has expired. */}}
 {{- $ttl := ternary 3600 0 (eq $mode "upgrade") }}

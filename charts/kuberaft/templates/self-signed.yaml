@@ -1,6 +1,6 @@
 {{- if .Values.tls.selfSigned.enabled }}
 {{- $tls := .Values.tls }}
-{{- if not (include "kuberaft.tls.client" .) }}
+{{- if not (include "kuberaft.tls.isRequired" .) }}
 {{- include "kuberaft.reject" (list $ "tls.selfSigned.enabled needs tls.enabled and tls.client.enabled") }}
 {{- end }}
 {{- if or $tls.certManager.enabled $tls.secretName $tls.client.secretName }}
@@ -17,7 +17,7 @@
 
 {{- /* A template cannot parse a certificate, so annotations record its names and its end. */}}
 {{- $name := include "kuberaft.tls.clientSecret" . }}
-{{- $names := include "kuberaft.tls.clientNames" (dict "root" . "source" $tls.selfSigned) | fromYamlArray }}
+{{- $names := include "kuberaft.tls.clientNames" . | fromYamlArray }}
 {{- $live := lookup "v1" "Secret" .Release.Namespace $name }}
 {{- $data := $live.data }}
 {{- $end := dig "metadata" "annotations" "kuberaft.io/not-after" "0" $live | int64 }}

@@ -1,19 +1,4 @@
-{{- range $value := list "toRevision" "toTime" "timeline" "acceptEnd" "cluster" "extraEnv" "extraVolumes" "extraVolumeMounts" }}
-{{- if and (get $.Values.restore $value) (not $.Values.restore.url) }}
-{{- include "kuberaft.reject" (list $ (printf "restore.%s has no effect without restore.url: remove it" $value)) }}
-{{- end }}
-{{- end }}
-{{- with .Values.restore }}
-{{- if and .toRevision .toTime }}
-{{- include "kuberaft.reject" (list $ "restore.toRevision and restore.toTime exclude each other") }}
-{{- end }}
-{{- if and (or .toRevision .toTime .timeline .acceptEnd .cluster) (hasSuffix ".snapshot" .url) }}
-{{- include "kuberaft.reject" (list $ "restore.toRevision, toTime, timeline, acceptEnd and cluster need the URL of an archive, but restore.url names a single backup") }}
-{{- end }}
-{{- end }}
-{{- if and (.Values.backupEncryption).secretName (not (or .Values.backup.enabled (.Values.archive).enabled .Values.restore.url)) }}
-{{- include "kuberaft.reject" (list $ "backupEncryption.secretName has no effect without backup.enabled, archive.enabled or restore.url") }}
-{{- end }}
+{{- include "kuberaft.restore.check" . }}
 {{- if and .Values.strictSpread (or .Values.topologySpreadConstraints (.Values.affinity).podAntiAffinity) }}
 {{- include "kuberaft.reject" (list $ "strictSpread has no effect with topologySpreadConstraints or affinity.podAntiAffinity, which replace the chart's rules: remove one of them") }}
 {{- end }}
@@ -111,7 +96,7 @@ spec:
         - name: restore
           image: {{ include "kuberaft.image" $ }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
-          args: [snapshot, restore, {{ . | quote }}, --if-new, --data-dir=/var/lib/kuberaft/data, --name=$(POD){{ include "kuberaft.restore.flags" $ }}]
+          args: [snapshot, restore, {{ . | quote }}, --if-new, --data-dir=/var/lib/kuberaft/data, --name=$(POD){{ range concat (include "kuberaft.restore.point" $ | fromJsonArray) (list (include "kuberaft.encryption.flag" $)) | compact }}, {{ quote . }}{{ end }}]
           env:
             - name: POD
               valueFrom:
@@ -200,8 +185,10 @@ spec:
               mountPath: /etc/kuberaft/tls/peer
               readOnly: true
             {{- end }}
-            {{- with include "kuberaft.tls.clientMounts" . | trim }}
-            {{- . | nindent 12 }}
+            {{- if include "kuberaft.tls.isMounted" . }}
+            - name: client-tls
+              mountPath: /etc/kuberaft/tls/client
+              readOnly: true
             {{- end }}
             {{- if $sourceSecrets }}
             - name: follow
@@ -256,7 +243,7 @@ spec:
               {{- include "kuberaft.selectorLabels" $ | nindent 14 }}
         {{- end }}
         {{- end }}
-      {{- if or (not .Values.persistence.enabled) (include "kuberaft.tls.peer" .) (include "kuberaft.tls.client" .) $restoresWithKey $sourceSecrets .Values.extraVolumes .Values.restore.extraVolumes }}
+      {{- if or (not .Values.persistence.enabled) (include "kuberaft.tls.peer" .) (include "kuberaft.tls.isMounted" .) $restoresWithKey $sourceSecrets .Values.extraVolumes .Values.restore.extraVolumes }}
       volumes:
         {{- if not .Values.persistence.enabled }}
         - name: data
@@ -267,8 +254,10 @@ spec:
           secret:
             secretName: {{ include "kuberaft.tls.peerSecret" . }}
         {{- end }}
-        {{- with include "kuberaft.tls.clientVolumes" . | trim }}
-        {{- . | nindent 8 }}
+        {{- if include "kuberaft.tls.isMounted" . }}
+        - name: client-tls
+          secret:
+            secretName: {{ include "kuberaft.tls.clientSecret" . }}
         {{- end }}
         {{- if $restoresWithKey }}
         {{- include "kuberaft.encryption.volumes" . | trim | nindent 8 }}

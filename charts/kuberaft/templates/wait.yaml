@@ -1,5 +1,5 @@
 {{- /* A parent's hooks and `--wait` expect a store that serves. Copying data can take longer than any default timeout. */}}
-{{- $startsEmpty := not (or (.Values.follow).endpoints .Values.restore.url) }}
+{{- $startsEmpty := not (or (.Values.follow).endpoints .Values.restore.url .Values.restore.claim) }}
 {{- $replicas := include "kuberaft.replicas" . | int }}
 {{- $getsReady := and (gt $replicas 0) (le $replicas (int .Values.maxMembers)) }}
 {{- $isImplied := and (kindIs "invalid" .Values.waitJob.enabled) (include "kuberaft.isDependency" .) $startsEmpty $getsReady }}
@@ -56,24 +56,12 @@ spec:
             - status
             - --wait={{ $seconds }}s
             - --statefulset={{ include "kuberaft.fullname" . }}
-            - --endpoints={{ include "kuberaft.scheme" . }}://{{ include "kuberaft.fullname" . }}:{{ .Values.ports.client }}
+            - --endpoints={{ include "kuberaft.ownUrl" . }}
             - --output=table
-          {{- with include "kuberaft.tls.clientEnv" . | trim }}
-          env:
-            {{- . | nindent 12 }}
-          {{- end }}
-          {{- with include "kuberaft.tls.clientMounts" . | trim }}
-          volumeMounts:
-            {{- . | nindent 12 }}
-          {{- end }}
           resources:
             {{- toYaml .Values.waitJob.resources | nindent 12 }}
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
-      {{- with include "kuberaft.tls.clientVolumes" . | trim }}
-      volumes:
-        {{- . | nindent 8 }}
-      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}
@@ -92,7 +80,7 @@ metadata:
     {{- include "kuberaft.labels" . | nindent 4 }}
     app.kubernetes.io/component: wait
 ---
-# All that it may do: read this one StatefulSet.
+# It reads the Secret through the API server, because a mounted one would hide why the members have not filled it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -105,6 +93,14 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     resourceNames: [{{ include "kuberaft.fullname" . }}]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ include "kuberaft.auth.configMap" . }}, {{ include "kuberaft.latch" . }}]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ include "kuberaft.fullname" . }}-administrator]
     verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

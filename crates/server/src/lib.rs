@@ -13,6 +13,7 @@ mod declared;
 pub mod fuzzing;
 pub mod k8s;
 pub mod recovery;
+mod release_secrets;
 pub mod server;
 
 /// For the other crates of the workspace. Not part of the API: it may change in any release.
@@ -35,6 +36,10 @@ pub mod internal {
     };
     pub use crate::k8s::quorum_recovery::{RecoveryAdmin, RecoveryRecord, RecoveryStepError};
     pub use crate::k8s::release::Release;
+    pub use crate::k8s::restore::{RestoreRecord, RestoreStage};
+    pub use crate::k8s::secrets::{AdministratorAccess, SecretsObject};
+    pub use crate::release_secrets::{ReleaseSecrets, SecretsError};
+    pub use k8s_openapi::api::core::v1::Pod as RestorePod;
     pub use kuberaft_core::internal::{RepairStep, RolloutRepair};
 
     pub use crate::k8s::repair::repair_rollout;

@@ -21,7 +21,9 @@ use crate::cli::output::Format;
 use crate::cli::progress::ProgressLine;
 use crate::cli::signals::StopSignals;
 use crate::cli::{CliError, print};
+use crate::cli::{forwarding, release_access};
 use crate::config::Span;
+use kuberaft_server::internal::AdministratorAccess;
 
 /// How long full health is waited for unless told otherwise: Kubernetes takes minutes to notice that a node is dead, and
 /// as long to start a pod that crashed a few times.
@@ -228,7 +230,15 @@ async fn on_dev(args: &StrikeFlags, plan: &FaultPlan, signals: &mut StopSignals)
     note!("starting {count} {}", if count == 1 { "node" } else { "nodes" });
     let tls = has_client_tls(&args.serve).then(|| args.tls.connector()).transpose()?;
     let mut cluster = DevCluster::start(count, folder, args.serve.clone(), tls).await?;
-    let done = strike(args, plan, &mut cluster, &format!("{count} nodes on this machine"), signals).await;
+    let done = strike(
+        args,
+        plan,
+        &mut cluster,
+        &format!("{count} nodes on this machine"),
+        &AdministratorAccess::default(),
+        signals,
+    )
+    .await;
     if let Some(folder) = cluster.end(done.is_err(), signals.next()).await {
         note!("data and logs of the nodes are in {}", folder.display());
     }
@@ -258,16 +268,31 @@ async fn on_kubernetes(
         Some(ViaFlag::Forward) | None => Via::Forward,
     };
     let (namespace, set) = (args.namespace.as_deref(), args.statefulset.as_deref());
-    let tls = |is_client_tls: bool| -> Result<_, CliError> {
-        (is_client_tls || args.tls.are_given()).then(|| args.tls.connector()).transpose()
+    let finding = async {
+        let release = release_of(namespace, set).await;
+        let tls = |is_client_tls: bool| -> Result<_, CliError> {
+            // Between pods, the credential must not cross the network in plain text.
+            let is_tls = is_client_tls || args.tls.are_given() || (via == Via::Pods && release.ca.is_some());
+            is_tls.then(|| args.tls.connector_for(&release)).transpose()
+        };
+        Ok::<_, CliError>((KubeCluster::find(namespace, set, via, commands, tls).await?, release))
     };
-    let mut cluster = tokio::select! {
-        found = KubeCluster::find(namespace, set, via, commands, tls) => found?,
+    let (mut cluster, release) = tokio::select! {
+        found = finding => found?,
         () = signals.next() => return Err(CliError::Failed("interrupted".to_owned())),
     };
     let name = cluster.name();
     note!("injecting faults into {name}");
-    strike(args, plan, &mut cluster, &name, signals).await
+    strike(args, plan, &mut cluster, &name, &release, signals).await
+}
+
+/// Returns the CA and the credential of the release. If there is none to be found, [`KubeCluster::find`] says why.
+async fn release_of(namespace: Option<&str>, set: Option<&str>) -> AdministratorAccess {
+    let name = namespace.map_or_default(|namespace| format!("{namespace}/")) + set.unwrap_or_default();
+    match forwarding::find(&name).await {
+        Ok((admin, name)) => release_access::read(&admin, &name).await,
+        Err(_) => AdministratorAccess::default(),
+    }
 }
 
 /// Runs the rounds, heals, reads all back, prints.
@@ -276,6 +301,7 @@ async fn strike<T: FaultTarget>(
     plan: &FaultPlan,
     target: &mut T,
     name: &str,
+    release: &AdministratorAccess,
     signals: &mut StopSignals,
 ) -> Result<(), CliError> {
     let rounds = Rounds {
@@ -283,7 +309,7 @@ async fn strike<T: FaultTarget>(
         plan,
         hold: args.hold.0,
         settle: args.settle.map_or(if args.kube { SETTLE_KUBE } else { SETTLE_DEV }, |span| span.0),
-        credentials: args.tls.administrator_token()?,
+        credentials: args.tls.administrator_token(release)?,
     };
     let mut observe = progress(&rounds);
     let StrikeOutcome { rows, last, guarantees, problems } =

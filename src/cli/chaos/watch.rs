@@ -7,6 +7,7 @@ use clap::Args;
 use kuberaft_chaos::internal::{
     Control, JudgedRun, UnderTls, WatchProgress, authenticated, misunderstanding, rounds_table, serve_control,
 };
+use kuberaft_server::internal::AdministratorAccess;
 use tokio::net::TcpListener;
 
 use crate::chaos::{FinalReport, Load, LoadSettings, Names, PodNames, Reach};
@@ -221,7 +222,7 @@ pub(super) fn run(args: &Watch) -> Result<(), CliError> {
     let run = block_on(async {
         let mut signals = StopSignals::new()?;
         let listener = listen(&args.listen).await?;
-        let token = args.tls.administrator_token()?;
+        let token = args.tls.administrator_token(&AdministratorAccess::default())?;
         let members = authenticated(args.members().await?, token.clone());
         let service = args.service().await?.map(|service| authenticated(service, token));
         let run = settings.run.clone();

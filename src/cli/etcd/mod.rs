@@ -228,7 +228,9 @@ impl EtcdFlags {
             .chain([&config.peer_addr])
             .find(|address| !matches!(address.host.as_str(), "localhost" | "127.0.0.1" | "::1"));
         if let (Some(exposed), false) = (exposed, is_mutual) {
-            if config.access.auth.is_required && !config.ports.has_open_peer_port {
+            if config.access.auth.open_to == kuberaft_node::service::OpenTo::Nobody
+                && !config.ports.has_open_peer_port
+            {
                 return Err(CliError::Usage(format!(
                     "authentication is required, but anyone who can connect to {exposed} could bypass it: set \
                      KUBERAFT_PEER_SECRET_FILE on all members, or KUBERAFT_INSECURE_PEERS=true if nobody else can connect"

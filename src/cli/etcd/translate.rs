@@ -68,6 +68,7 @@ impl<'a> Translation<'a> {
         builder.node.exits_when_removed = true;
         // These two of etcd's defaults open the node, so they are not claimed: the TOML file of `serve` can close it.
         builder.allows_insecure_peers = true;
+        builder.is_etcd = true;
         builder.node.clients.admin_access = AdminAccess::Network;
         wait_until_ready(&mut builder.node.rules);
         let mut translation =

@@ -2,6 +2,7 @@
 
 mod release;
 mod report;
+mod restore;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use crate::server::kept_secret;
 use crate::storage::internal::Marker;
 use crate::types::{ClusterId, LogIndex, Name, NodeId};
 use report::RecoveryReport;
+pub(super) use restore::{RestoreReleaseFlags, restore_release};
 
 const WHEN: &str = "Use this only when a majority of the voters is permanently lost, along with their \
     disks. If they can come back, start them instead. If several nodes survive, run this on each without \

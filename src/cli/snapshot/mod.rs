@@ -245,6 +245,9 @@ pub(super) fn restore_backup(
              is ahead. Lua clients round numbers of more than 14 digits"
         );
     }
+    if let Some(latch) = &latch {
+        latch.note_new_cluster();
+    }
     let new = New {
         cluster_id: cluster_id.to_string(),
         node_id: node_id.to_string(),

@@ -43,6 +43,8 @@ export async function learnWhatIsAllowed(): Promise<void> {
     const allowed = (await askJson<{ allows: Allows }>('/v1/cluster')).allows;
     const found = allowed.keys ? await askJson<Identity>('/v1/auth').catch(() => identity.peek()) : OPEN;
     if (turn !== latest) return;
+    // The holder of a release's secret is no user.
+    if (found.root) found.user ??= 'administrator';
     if (JSON.stringify(found) !== JSON.stringify(identity.peek())) identity.value = found;
     allows.value = allowed;
   } catch {

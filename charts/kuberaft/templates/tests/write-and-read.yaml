@@ -1,23 +1,17 @@
-{{- $client := printf "%s://%s:%v" (include "kuberaft.scheme" .) (include "kuberaft.fullname" .) .Values.ports.client }}
+{{- $client := include "kuberaft.ownUrl" . }}
 {{- /* Differs with each run, although the rendering is always the same. */}}
 {{- $value := "$(POD_UID)" }}
+{{- $name := include "kuberaft.fullname" . }}
+{{- $urls := list $client (include "kuberaft.url" (list . "" "client") | replace ".svc:" ":") (include "kuberaft.url" (list . "" "client")) (include "kuberaft.url" (list . "" "etcd")) }}
+{{- if .Values.leaderService.enabled }}
+{{- $urls = append $urls (include "kuberaft.url" (list . "-leader" "client")) }}
+{{- end }}
 {{- $members := list "status" "--members" "--wait" "2m" "--endpoints" $client }}
-{{- if include "kuberaft.tls.client" . }}
-{{- /* Members are asked at their pods' addresses. */}}
-{{- $members = concat $members (list "--tls-server-name" (include "kuberaft.fullname" .)) }}
+{{- if and (include "kuberaft.tls.isMounted" .) (not (or .Values.tls.certManager.enabled .Values.tls.selfSigned.enabled)) }}
+{{- /* A certificate of one's own need not have the pods' names. */}}
+{{- $members = concat $members (list "--tls-server-name" $name) }}
 {{- end }}
-{{- /* A follower has the users of its source, whatever the values declare. */}}
 {{- $follows := (.Values.follow).endpoints }}
-{{- $hasAuth := or $follows (include "kuberaft.auth.document" .) (include "kuberaft.auth.adminEnv" .) }}
-{{- $env := include "kuberaft.tls.clientEnv" . }}
-{{- $mounts := include "kuberaft.tls.clientMounts" . }}
-{{- $volumes := include "kuberaft.tls.clientVolumes" . }}
-{{- if $hasAuth }}
-{{- $env = printf "%s%s" (include "kuberaft.admin.env" .) $env }}
-{{- $mounts = printf "%s%s" (include "kuberaft.admin.mounts" .) $mounts }}
-{{- $volumes = printf "%s%s" (include "kuberaft.admin.volumes" .) $volumes }}
-{{- end }}
-{{- $container := dict "root" . "env" $env "mounts" $mounts }}
 apiVersion: v1
 kind: Pod
 metadata:
@@ -38,7 +32,7 @@ spec:
     {{- toYaml . | nindent 4 }}
   {{- end }}
   securityContext:
-    {{- include (ternary "kuberaft.podSecurity" "kuberaft.podSecurityWithoutVolumes" (not (not $hasAuth))) . | nindent 4 }}
+    {{- include "kuberaft.podSecurity" . | nindent 4 }}
   {{- with .Values.nodeSelector }}
   nodeSelector:
     {{- toYaml . | nindent 4 }}
@@ -47,8 +41,8 @@ spec:
   tolerations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-  # A write through the client Service, then a linearizable read of the same, then every member asked whether it is ready
-  # and who leads. One after the other: the first that fails ends it.
+  # A write through the client Service, then a linearizable read of the same, then every address of a Service, then every
+  # member at the address that it advertises. One after the other: the first that fails ends it.
   initContainers:
     {{- $steps := list (dict "name" "put" "args" (list "put" "--endpoints" $client "helm-test" $value)) }}
     {{- $steps = append $steps (dict "name" "get" "args" (list "get" "--endpoints" $client "--expect" $value "helm-test")) }}
@@ -56,15 +50,13 @@ spec:
     # A follower would refuse the write, or send it to its source, so its status is checked instead.
     {{- $steps = list (dict "name" "follow" "args" (list "follow" "status" "--endpoints" $client)) }}
     {{- end }}
-    {{- range $steps }}
-    {{- include "kuberaft.testContainer" (merge . $container) | nindent 4 }}
+    {{- range append $steps (dict "name" "addresses" "args" (list "status" "--wait" "2m" "--endpoints" (join "," $urls))) }}
+    {{- include "kuberaft.testContainer" (set . "root" $) | nindent 4 }}
     {{- end }}
   containers:
-    {{- include "kuberaft.testContainer" (merge (dict "name" "members" "args" $members) $container) | nindent 4 }}
-  {{- with trim $volumes }}
+    {{- include "kuberaft.testContainer" (dict "name" "members" "args" $members "root" .) | nindent 4 }}
   volumes:
-    {{- . | nindent 4 }}
-  {{- end }}
+    {{- include "kuberaft.admin.volumes" . | trim | nindent 4 }}
 
 {{- define "kuberaft.testContainer" -}}
 - name: {{ .name }}
@@ -77,13 +69,9 @@ spec:
       valueFrom:
         fieldRef:
           fieldPath: metadata.uid
-  {{- with trim .env }}
-    {{- . | nindent 4 }}
-  {{- end }}
-  {{- with trim .mounts }}
+    {{- include "kuberaft.admin.env" .root | trim | nindent 4 }}
   volumeMounts:
-    {{- . | nindent 4 }}
-  {{- end }}
+    {{- include "kuberaft.admin.mounts" .root | trim | nindent 4 }}
   {{- with (.root.Values.testPod).resources }}
   resources:
     {{- toYaml . | nindent 4 }}

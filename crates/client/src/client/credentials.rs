@@ -13,7 +13,7 @@ use hyper::header::HeaderValue;
 use crate::input;
 use crate::types::Password;
 
-/// A token file is read again after this time. Kubernetes replaces a projected token minutes before it expires.
+/// A file is read again after this time. Kubernetes replaces a projected token minutes before it expires.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the header of a token from a login begins with.
@@ -36,8 +36,15 @@ struct Successor {
 #[derive(Clone)]
 enum CredentialSource {
     Fixed(HeaderValue),
-    /// With what it held when it was last read.
-    File(Arc<(PathBuf, Mutex<(Instant, HeaderValue)>)>),
+    File(Arc<FollowedFile>),
+}
+
+/// A file with a token, or with a user's password.
+struct FollowedFile {
+    path: PathBuf,
+    user: Option<String>,
+    /// When it was last read, and what it held.
+    last: Mutex<(Instant, HeaderValue)>,
 }
 
 fn invalid(what: impl Into<String>) -> io::Error {
@@ -57,9 +64,22 @@ fn bearer(token: &str) -> io::Result<HeaderValue> {
     secret_header(&format!("Bearer {token}"))
 }
 
-fn read_token(path: &Path) -> io::Result<HeaderValue> {
+fn basic(name: &str, password: &str) -> io::Result<HeaderValue> {
+    if name.contains(':') {
+        return Err(invalid("a user name that contains a colon cannot be used with a password"));
+    }
+    secret_header(&format!("Basic {}", BASE64_STANDARD.encode(format!("{name}:{password}"))))
+}
+
+fn read_header(path: &Path, user: Option<&str>) -> io::Result<HeaderValue> {
     let bytes = input::small_file(path)?;
-    bearer(input::text(&bytes).map_err(|error| invalid(format!("it {error}")))?.trim())
+    let text = input::text(&bytes).map_err(|error| invalid(format!("it {error}")))?;
+    match (user, text.trim_end_matches(['\r', '\n'])) {
+        (None, _) => bearer(text.trim()),
+        (Some(_), "") => Err(invalid("it is empty")),
+        (Some(_), password) if password.contains(['\r', '\n']) => Err(invalid("it has more than one line")),
+        (Some(name), password) => basic(name, password),
+    }
 }
 
 impl Credentials {
@@ -68,11 +88,15 @@ impl Credentials {
     /// # Errors
     /// The name has a colon, which HTTP cannot send. Such a user can [log in](super::ClusterClient::login) for a token.
     pub fn password(name: &str, password: &Password) -> io::Result<Self> {
-        if name.contains(':') {
-            return Err(invalid("a user name that contains a colon cannot be used with a password"));
-        }
-        let pair = BASE64_STANDARD.encode(format!("{name}:{}", password.expose()));
-        secret_header(&format!("Basic {pair}")).map(CredentialSource::Fixed).map(Self::of)
+        basic(name, password.expose()).map(CredentialSource::Fixed).map(Self::of)
+    }
+
+    /// A user, and the file with its password. The client follows changes of the file, so the password can be rotated.
+    ///
+    /// # Errors
+    /// The file cannot be read or is not one line of text, or the name has a colon.
+    pub fn password_file(name: &str, path: impl Into<PathBuf>) -> io::Result<Self> {
+        Self::following(path.into(), Some(name.to_owned()))
     }
 
     /// A token.
@@ -88,9 +112,12 @@ impl Credentials {
     /// # Errors
     /// The file cannot be read, or holds no token.
     pub fn token_file(path: impl Into<PathBuf>) -> io::Result<Self> {
-        let path = path.into();
-        let read = Mutex::new((Instant::now(), read_token(&path)?));
-        Ok(Self::of(CredentialSource::File(Arc::new((path, read)))))
+        Self::following(path.into(), None)
+    }
+
+    fn following(path: PathBuf, user: Option<String>) -> io::Result<Self> {
+        let last = Mutex::new((Instant::now(), read_header(&path, user.as_deref())?));
+        Ok(Self::of(CredentialSource::File(Arc::new(FollowedFile { path, user, last }))))
     }
 
     /// The value of the header `Authorization` for a request now.
@@ -109,7 +136,10 @@ impl Credentials {
     }
 
     pub(crate) fn is_token(&self) -> bool {
-        !matches!(&self.source, CredentialSource::Fixed(header) if header.as_bytes().starts_with(b"Basic "))
+        match &self.source {
+            CredentialSource::Fixed(header) => !header.as_bytes().starts_with(b"Basic "),
+            CredentialSource::File(file) => file.user.is_none(),
+        }
     }
 
     /// Returns the header of the given token, if that is from a login.
@@ -127,14 +157,16 @@ impl Credentials {
     }
 
     fn given(&self) -> HeaderValue {
-        let (path, last) = match &self.source {
+        let FollowedFile { path, user, last } = match &self.source {
             CredentialSource::Fixed(header) => return header.clone(),
             CredentialSource::File(file) => &**file,
         };
         let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
         if last.0.elapsed() >= REREAD_INTERVAL {
             // If the file is being replaced or was a pipe, the last token may still be valid.
-            let current = Some(path).filter(|path| path.is_file()).and_then(|path| read_token(path).ok());
+            let current = Some(path)
+                .filter(|path| path.is_file())
+                .and_then(|path| read_header(path, user.as_deref()).ok());
             *last = (Instant::now(), current.unwrap_or_else(|| last.1.clone()));
         }
         last.1.clone()
@@ -153,6 +185,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_password_file_is_one_line_as_editors_save_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |content: &str| {
+            std::fs::write(&file, content).unwrap();
+            Credentials::password_file("ann", file.path())
+                .map(|found| found.header())
+                .map_err(|error| error.to_string())
+        };
+        let expected = Credentials::password("ann", &Password::new("two words ")).unwrap().header();
+        assert_eq!(read("\u{feff}two words \r\n"), Ok(expected));
+        assert_eq!(read("\n"), Err("it is empty".into()));
+        assert_eq!(read("one\ntwo\n"), Err("it has more than one line".into()));
+    }
+
+    #[test]
     fn a_token_file_is_read_as_editors_save_it_and_followed() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "\u{feff}first\r\n").unwrap();
@@ -161,7 +208,7 @@ mod tests {
         let CredentialSource::File(shared) = &credentials.source else { panic!("it is a file") };
         for (content, expected) in [("second", "Bearer second"), ("", "Bearer second")] {
             std::fs::write(&file, content).unwrap();
-            shared.1.lock().unwrap().0 -= REREAD_INTERVAL;
+            shared.last.lock().unwrap().0 -= REREAD_INTERVAL;
             assert_eq!(credentials.header(), expected);
         }
         assert!(Credentials::token_file(file.path()).unwrap_err().to_string().contains("one word"));

@@ -25,6 +25,26 @@ pub struct TopReport {
     /// The most memory first.
     #[serde(default)]
     pub holdings: Vec<TopHolding>,
+    /// Only the members of a Helm release note them, and for longer than a minute.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exposed: Vec<ExposedClient>,
+}
+
+/// A client that would be locked out if authentication, or TLS, were required.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ExposedClient {
+    pub exposure: Exposure,
+    pub address: std::net::IpAddr,
+    /// Seconds since it last connected; `None` while it is connected.
+    pub gone_for_s: Option<u64>,
+}
+
+/// What an [`ExposedClient`] lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Exposure {
+    Anonymous,
+    Unencrypted,
 }
 
 /// The rows that lead in at least one of their counts.

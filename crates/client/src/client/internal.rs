@@ -14,8 +14,9 @@ use super::connection::{
     Client, ClientError, encode, parse_json, refused_by, request, status_request, timeout_parameter,
 };
 pub use super::diagnosis::{
-    ChangePage, ChangesFrom, KeyChange, MemberLatency, Percentiles, SizeReport, SizeRow, SlowRequest,
-    TopCause, TopClient, TopCounts, TopHolding, TopKeys, TopReport, TopRow, TopTable, changes, sizes, top,
+    ChangePage, ChangesFrom, ExposedClient, Exposure, KeyChange, MemberLatency, Percentiles, SizeReport,
+    SizeRow, SlowRequest, TopCause, TopClient, TopCounts, TopHolding, TopKeys, TopReport, TopRow, TopTable,
+    changes, sizes, top,
 };
 pub use super::elections::{ElectionEntry, ElectionsReport, elections};
 use super::wire::{ChangeResult, Consistency, FolderListing, StatusReport, StoreUsage};
@@ -132,6 +133,9 @@ pub struct StatusExtras {
     /// Keys are refused until authentication is enabled in this cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_auth: bool,
+    /// `GET /v1/top` lists the clients that are anonymous or unencrypted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub notes_exposed_clients: bool,
 }
 
 /// Returns the client, which calls `report` instead of logging a warning when an endpoint stops responding.

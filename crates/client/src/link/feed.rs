@@ -239,8 +239,15 @@ impl Follower {
         let first_contact_by = Instant::now() + self.link.policy().timeout;
         loop {
             let asked = Instant::now();
+            let opened_with = self.password();
             match self.open().await {
-                Ok(reply) => self.follow(reply).await?,
+                Ok(reply) => match self.follow(reply).await {
+                    // A member ends the watches of a password whose rotation is over. The file has had the new one since.
+                    Err(ClientError::Problem(problem))
+                        if problem.status == StatusCode::FORBIDDEN.as_u16()
+                            && self.password() != opened_with => {}
+                    ended => ended?,
+                },
                 Err(error)
                     if !self.has_begun()
                         || self.link.policy().retry_after(RequestKind::Watch, &error)
@@ -264,6 +271,11 @@ impl Follower {
             // A member may end each stream at once.
             sleep_until(asked + Backoff::ENDPOINTS.first()).await;
         }
+    }
+
+    fn password(&self) -> Option<HeaderValue> {
+        let credentials = self.link.settings.credentials.as_ref()?;
+        (!credentials.is_token()).then(|| credentials.header())
     }
 
     fn has_begun(&self) -> bool {

@@ -1,5 +1,6 @@
 //! Connects a [`Store`].
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,31 @@ impl Store {
     /// Connects with the default settings. See [`Store::builder`].
     pub async fn connect<S: AsRef<str>>(endpoints: impl IntoIterator<Item = S>) -> Result<Self, Error> {
         Self::builder(endpoints).connect().await
+    }
+
+    /// Takes the endpoints, the CA and the credentials from the directory at which the pod mounts its application's Secret,
+    /// usually `/var/run/kuberaft`. The store follows a rotation of the password, the token or the CA.
+    pub fn builder_from_secret(directory: impl AsRef<Path>) -> Result<StoreBuilder, Error> {
+        let file = |name: &str| directory.as_ref().join(name);
+        let unusable = |name: &str, error: std::io::Error| {
+            Error::new(ErrorKind::InvalidInput, format!("cannot use {}: {error}", file(name).display()))
+        };
+        let read = |name: &str| std::fs::read_to_string(file(name)).map_err(|error| unusable(name, error));
+        let endpoints = read("endpoints")?;
+        // A service account's Secret names the audience, and the pod projects a token for it into the same directory.
+        let credentials = if file("audience").exists() {
+            Credentials::token_file(file("token")).map_err(|error| unusable("token", error))?
+        } else {
+            Credentials::password_file(read("username")?.trim(), file("password"))
+                .map_err(|error| unusable("password", error))?
+        };
+        let builder = Self::builder(endpoints.split(',')).credentials(credentials);
+        if !endpoints.starts_with("https://") {
+            return Ok(builder);
+        }
+        let tls =
+            Connector::new(&ConnectorSettings { ca: Some(file("ca.crt")), ..ConnectorSettings::default() });
+        Ok(builder.tls(tls.map_err(|error| Error::new(ErrorKind::Tls, error.to_string()))?))
     }
 
     /// Each endpoint is `host:port`, `http://host:port` or `https://host:port`. Name all members, or one address that leads

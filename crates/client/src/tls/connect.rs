@@ -14,7 +14,7 @@ use tokio_rustls::{TlsConnector, TlsStream, client};
 use super::authorities::UnusableIssuer;
 use super::port::owned;
 use super::reloaded::ReloadedConfig;
-use super::{ConnectorSettings, TlsError, Wire, certificates};
+use super::{ConnectorSettings, PeerSecrets, TlsError, Wire, certificates};
 
 /// What is spoken inside unless told otherwise.
 const ALPN: &[&[u8]] = &[b"http/1.1"];
@@ -42,9 +42,7 @@ impl Connector {
     /// # Errors
     /// One of them cannot be used.
     pub fn new(settings: &ConnectorSettings) -> Result<Self, TlsError> {
-        let config = Arc::new(ReloadedConfig::new(settings)?);
-        let server_name = settings.server_name.as_deref().map(certificates::server_name).transpose()?;
-        Ok(Self { config, alpn: ALPN, server_name })
+        connector_with(settings, None, None)
     }
 
     /// The same, but what it connects to must be called `name`, unless another name was given from the start.
@@ -108,6 +106,20 @@ impl Connector {
         }
         Ok(tls)
     }
+}
+
+/// As [`Connector::new`], with a CA and an administrator's secret that are in no file. Those of `settings` take precedence.
+///
+/// # Errors
+/// One of them cannot be used.
+pub fn connector_with(
+    settings: &ConnectorSettings,
+    ca_pem: Option<&[u8]>,
+    administrator: Option<&PeerSecrets>,
+) -> Result<Connector, TlsError> {
+    let config = Arc::new(ReloadedConfig::new(settings, ca_pem, administrator)?);
+    let server_name = settings.server_name.as_deref().map(certificates::server_name).transpose()?;
+    Ok(Connector { config, alpn: ALPN, server_name })
 }
 
 /// Returns a connector with a planted bug: it keeps what its files held at first.

@@ -50,12 +50,16 @@ const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256
 pub mod internal {
     pub use super::accept::{accepted_port, count_refusal};
     pub use super::caller::CallerCertificate;
+    pub use super::connect::connector_with;
     #[cfg(feature = "fuzzing")]
     pub use super::connect::reading_once;
     pub use super::explain::is_about_certificate;
     pub use super::peer::{dialled_port, member_hosts};
-    pub use super::policy::dial_with;
-    pub use super::port::{certificate_expiries, peer_port_without_ca};
+    pub use super::policy::{CurrentAdministrators, dial_with};
+    pub use super::port::{
+        ServedPem, admit_administrators, certificate_expiries, client_port_of_pem, peer_port_without_ca,
+        serve_pem,
+    };
 }
 
 #[cfg(test)]

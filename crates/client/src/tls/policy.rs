@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::client::verify_server_name;
@@ -19,7 +19,7 @@ use tokio_rustls::rustls::{
 };
 use x509_parser::parse_x509_crl;
 
-use super::{IdentitySettings, PeerCertificate, TlsError, certificates};
+use super::{Administrators, IdentitySettings, PeerCertificate, TlsError, certificates};
 
 /// A version of TLS that the client port can speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +59,8 @@ pub struct PortSettings {
     pub version_max: Option<TlsVersion>,
     /// The client port's suites for TLS 1.2, by their IANA names; empty: all that [`PortSettings::has_suite`].
     pub cipher_suites: Vec<String>,
+    /// The client port verifies a certificate that is offered, and also takes clients without one.
+    pub is_certificate_optional: bool,
     /// What a member presents when it connects to another, if not its port's certificate.
     pub(super) dialling: Option<IdentitySettings>,
 }
@@ -110,15 +112,18 @@ impl PortSettings {
         !self.allowed_names.is_empty() || !self.allowed_common_names.is_empty()
     }
 
-    /// Adds the allowed names to `inner`.
+    /// Adds the allowed names to `inner`. The certificates of `administrators` pass in any case.
     pub(super) fn restrict(
         &self,
         inner: Arc<dyn ClientCertVerifier>,
+        administrators: AdministratorCheck,
     ) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
         let names = self.allowed_names.iter().map(|name| certificates::server_name(name));
         Ok(Arc::new(RestrictedVerifier {
             names: names.collect::<Result<_, _>>()?,
             common_names: self.allowed_common_names.clone(),
+            is_optional: self.is_certificate_optional,
+            administrators,
             inner,
         }))
     }
@@ -148,14 +153,39 @@ fn revoked_serials(path: &Path, content: &[u8]) -> Result<BTreeSet<Vec<u8>>, Tls
     Ok(serials)
 }
 
+/// Returns the administrators as of now, by each secret that a member has.
+pub type CurrentAdministrators = Arc<dyn Fn() -> Vec<Arc<Administrators>> + Send + Sync>;
+
+/// Recognizes the certificates of administrators. A pod learns its secrets after its ports are open, so clones share them.
+#[derive(Clone, Default)]
+pub(super) struct AdministratorCheck(pub(super) Arc<OnceLock<CurrentAdministrators>>);
+
+impl AdministratorCheck {
+    fn accepts(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.0.get().is_some_and(|current| current().iter().any(|known| known.has_certificate(certificate)))
+    }
+}
+
+impl std::fmt::Debug for AdministratorCheck {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("AdministratorCheck")
+    }
+}
+
 #[derive(Debug)]
 struct RestrictedVerifier {
     names: Vec<ServerName<'static>>,
     common_names: Vec<String>,
+    is_optional: bool,
+    administrators: AdministratorCheck,
     inner: Arc<dyn ClientCertVerifier>,
 }
 
 impl ClientCertVerifier for RestrictedVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        !self.is_optional
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.inner.root_hint_subjects()
     }
@@ -166,6 +196,9 @@ impl ClientCertVerifier for RestrictedVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
+        if self.administrators.accepts(end_entity) {
+            return Ok(ClientCertVerified::assertion());
+        }
         let verified = self.inner.verify_client_cert(end_entity, intermediates, now)?;
         let parsed = ParsedCertificate::try_from(end_entity)?;
         self.names

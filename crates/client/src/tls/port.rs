@@ -19,6 +19,7 @@ use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use super::authorities::Authorities;
 use super::caller::OwnCall;
 use super::certificates::{self, CertificateAndKey, provider};
+use super::policy::{AdministratorCheck, CurrentAdministrators};
 use super::secret::{Leaf, certificate_name, warn_if_open};
 use super::self_signed::{self, AnyServer};
 use super::{
@@ -109,6 +110,23 @@ pub struct Port {
     files: CertificateSource,
     current: RwLock<LoadedMaterial>,
     expiry: IntGaugeVec,
+    administrators: AdministratorCheck,
+}
+
+/// What a client port would otherwise read from its three files.
+pub struct ServedPem {
+    /// The certificate, followed by its chain.
+    pub certificate: String,
+    /// Its private key.
+    pub key: String,
+    /// The CAs that verify clients.
+    pub client_ca: String,
+}
+
+impl ServedPem {
+    fn contents(self) -> Vec<Vec<u8>> {
+        vec![self.certificate.into(), self.key.into(), self.client_ca.into()]
+    }
 }
 
 struct LoadedMaterial {
@@ -209,10 +227,24 @@ impl Port {
 
     fn load(files: CertificateSource, metrics: &Metrics) -> Result<Self, TlsError> {
         let contents = files.read()?;
-        let material = Arc::new(files.make(&contents)?);
+        Self::of_contents(files, contents, metrics)
+    }
+
+    fn of_contents(
+        files: CertificateSource,
+        contents: Vec<Vec<u8>>,
+        metrics: &Metrics,
+    ) -> Result<Self, TlsError> {
+        let administrators = AdministratorCheck::default();
+        let material = Arc::new(files.make(&contents, &administrators)?);
         tracing::info!(port = files.port(), certificate = material.described, "TLS is on");
         let expiry = metrics.tls_certificate_expiry_seconds.clone();
-        let port = Self { files, current: RwLock::new(LoadedMaterial { contents, material }), expiry };
+        let port = Self {
+            files,
+            current: RwLock::new(LoadedMaterial { contents, material }),
+            expiry,
+            administrators,
+        };
         port.report_expiries();
         Ok(port)
     }
@@ -248,18 +280,49 @@ impl Port {
     /// # Errors
     /// They cannot be used; what was there before stays.
     pub fn reload(&self) -> Result<(), TlsError> {
-        let contents = self.files.read()?;
+        self.take_over(self.files.read()?)
+    }
+
+    fn take_over(&self, contents: Vec<Vec<u8>>) -> Result<(), TlsError> {
         let is_current =
             |current: &LoadedMaterial| current.contents == contents && !current.material.is_due();
         if is_current(&self.current.read().unwrap_or_else(PoisonError::into_inner)) {
             return Ok(());
         }
-        let material = Arc::new(self.files.make(&contents)?);
+        let material = Arc::new(self.files.make(&contents, &self.administrators)?);
         tracing::info!(port = self.name(), certificate = material.described, "took over new certificates");
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = LoadedMaterial { contents, material };
         self.report_expiries();
         Ok(())
     }
+}
+
+/// Returns a client port whose certificate is in no file. [`serve_pem`] renews it, and [`watch`] must not get it.
+///
+/// # Errors
+/// The certificate cannot be used.
+pub fn client_port_of_pem(
+    pem: ServedPem,
+    restrictions: PortSettings,
+    metrics: &Metrics,
+) -> Result<Port, TlsError> {
+    // Only messages show these.
+    let identity = IdentitySettings { cert: "the issued certificate".into(), key: "the issued key".into() };
+    let settings = ClientPortSettings { identity, client_ca: Some("the release's CA".into()) };
+    Port::of_contents(CertificateSource::Client(settings, restrictions), pem.contents(), metrics)
+}
+
+/// Has the new connections of a [`client_port_of_pem`] use `pem`.
+///
+/// # Errors
+/// It cannot be used; what was there before stays.
+pub fn serve_pem(port: &Port, pem: ServedPem) -> Result<(), TlsError> {
+    port.take_over(pem.contents())
+}
+
+/// Has a client port accept the certificates of these administrators, too. The first call counts.
+pub fn admit_administrators(port: &Port, current: CurrentAdministrators) {
+    port.administrators.0.get_or_init(|| current);
 }
 
 /// Returns what the certificate and the CA file of `port` are used for, each with the Unix time of its expiry in seconds.
@@ -370,7 +433,7 @@ impl CertificateSource {
     }
 
     /// `contents`: of [`CertificateSource::paths`], in that order.
-    fn make(&self, contents: &[Vec<u8>]) -> Result<Material, TlsError> {
+    fn make(&self, contents: &[Vec<u8>], administrators: &AdministratorCheck) -> Result<Material, TlsError> {
         match (self, contents) {
             (Self::Peer(own, trust, restrictions), [cert, key, more @ ..]) => {
                 let identity = certificates::identity(own, cert, key)?;
@@ -392,7 +455,9 @@ impl CertificateSource {
                 let ca_not_after =
                     authorities.next_expiry_s().filter(|_| matches!(trust, PeerTrust::File(_)));
                 let authorities = Arc::new(authorities.revoking(restrictions.revoked(crl.first())?));
-                let callers = is_mutual.then(|| restrictions.restrict(authorities.clone())).transpose()?;
+                // An administrator is no member.
+                let restrict = || restrictions.restrict(authorities.clone(), AdministratorCheck::default());
+                let callers = is_mutual.then(restrict).transpose()?;
                 let own_call = (!restrictions.has_allowed_names()).then(|| {
                     let certificate = dialling.as_ref().unwrap_or(&identity).key.cert[0].clone();
                     OwnCall { is_also_served: certificate == identity.key.cert[0], certificate }
@@ -416,7 +481,7 @@ impl CertificateSource {
                 let authorities =
                     Authorities::of_file(path, pem)?.revoking(restrictions.revoked(crl.first())?);
                 let ca_not_after = authorities.next_expiry_s();
-                let callers = restrictions.restrict(Arc::new(authorities))?;
+                let callers = restrictions.restrict(Arc::new(authorities), administrators.clone())?;
                 Ok(Material { ca_not_after, ..client_material(identity, Some(callers), restrictions)? })
             }
             (Self::SelfSignedPeer | Self::SelfSignedClient(..), []) => {

@@ -30,12 +30,21 @@ struct Loaded {
 }
 
 impl ReloadedConfig {
-    pub(super) fn new(settings: &ConnectorSettings) -> Result<Self, TlsError> {
-        let authorities = match &settings.ca {
-            Some(path) => read_authorities(path)?,
-            None => Arc::new(Authorities::of_machine()?),
+    pub(super) fn new(
+        settings: &ConnectorSettings,
+        ca_pem: Option<&[u8]>,
+        administrator: Option<&PeerSecrets>,
+    ) -> Result<Self, TlsError> {
+        let authorities = match (&settings.ca, ca_pem) {
+            (Some(path), _) => read_authorities(path)?,
+            (None, Some(pem)) => Arc::new(Authorities::of_file(Path::new("the release's CA"), pem)?),
+            (None, None) => Arc::new(Authorities::of_machine()?),
         };
-        let loaded = Loaded::new(authorities, read_identity(settings)?)?;
+        let shown = match (read_identity(settings)?, administrator) {
+            (None, Some(secrets)) => Some(secrets.administrator()?.certificate()),
+            (shown, _) => shown,
+        };
+        let loaded = Loaded::new(authorities, shown)?;
         // The program may change its directory.
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let identity = settings.identity.as_ref();

@@ -39,6 +39,14 @@ const SUSPICION_TIME: Duration = Duration::from_mins(1);
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Busy;
 
+/// Which of a user's passwords was given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PasswordMatch {
+    Current,
+    /// The one that a rotation is replacing.
+    Previous,
+}
+
 /// An address, and the hash of a user's password. All unknown names share the empty hash, so that inventing names opens no
 /// further lane.
 type LaneKey = (Option<IpAddr>, Bytes);
@@ -63,9 +71,11 @@ pub(crate) struct Passwords {
 struct Miss {
     key: LaneKey,
     password: Password,
+    /// What it is compared with, in this order.
+    hashes: Vec<(PasswordMatch, Bytes)>,
     lane: OwnedMutexGuard<bool>,
     place: Share,
-    verdict: oneshot::Sender<bool>,
+    verdict: oneshot::Sender<Option<PasswordMatch>>,
     payer: Payer,
 }
 
@@ -110,30 +120,45 @@ impl Passwords {
     /// client anything.
     pub(crate) async fn verify(
         self: &Arc<Self>,
-        (source, payer): (Option<IpAddr>, Payer),
+        client: (Option<IpAddr>, Payer),
         (password, hash): (&Password, Option<&Bytes>),
         has_missed: &AtomicBool,
         deadline: Instant,
     ) -> Result<bool, Busy> {
-        let key = (source, hash.cloned().unwrap_or_default());
-        let pair = self.pair(password, &key.1);
+        Ok(self.find(client, password, (hash, None), has_missed, deadline).await?.is_some())
+    }
+
+    /// As [`Passwords::verify`], for a user that may have two passwords. Both share one lane, so that neither counts as a wrong
+    /// guess of the other.
+    pub(crate) async fn find(
+        self: &Arc<Self>,
+        (source, payer): (Option<IpAddr>, Payer),
+        password: &Password,
+        (current, previous): (Option<&Bytes>, Option<&Bytes>),
+        has_missed: &AtomicBool,
+        deadline: Instant,
+    ) -> Result<Option<PasswordMatch>, Busy> {
+        let key = (source, current.cloned().unwrap_or_default());
+        let mut hashes = vec![(PasswordMatch::Current, key.1.clone())];
+        hashes.extend(previous.map(|hash| (PasswordMatch::Previous, hash.clone())));
         let verifying = async {
             let lane = self.lanes.of(key.clone()).lock_owned().await;
             let is_proven = self.proven.contains(&key);
             let holder = Holder::Address(source);
             let place =
                 if is_proven { None } else { Some(self.checks.acquire(&holder, 1, deadline).await.ok()?) };
-            if !*lane && self.known.contains(&pair) {
+            if !*lane && let Some(found) = self.cached(password, &hashes) {
                 if !is_proven {
                     self.proven.insert(key);
                 }
-                return Some(true);
+                return Some(Some(found));
             }
             has_missed.store(true, Ordering::Relaxed);
             let ((verdict, is_right), place) = (oneshot::channel(), place.unwrap_or_default());
             tokio::spawn(Arc::clone(self).check(Miss {
                 key,
                 password: password.clone(),
+                hashes,
                 lane,
                 place,
                 verdict,
@@ -144,24 +169,41 @@ impl Passwords {
         Box::pin(timeout_at(deadline, verifying)).await.ok().flatten().ok_or(Busy)
     }
 
-    async fn check(self: Arc<Self>, Miss { key, password, mut lane, place, verdict, payer }: Miss) {
+    fn cached(&self, password: &Password, hashes: &[(PasswordMatch, Bytes)]) -> Option<PasswordMatch> {
+        hashes
+            .iter()
+            .find(|(_, hash)| self.known.contains(&self.pair(password, hash)))
+            .map(|(found, _)| *found)
+    }
+
+    /// Runs bcrypt, and remembers a success.
+    fn compare(&self, password: &Password, hashes: &[(PasswordMatch, Bytes)]) -> Option<PasswordMatch> {
+        let matches = |hash: &Bytes| match std::str::from_utf8(hash).ok().filter(|_| is_bcrypt(hash)) {
+            Some(hash) => bcrypt::verify(password.expose(), hash).unwrap_or(false),
+            None => bcrypt::hash(password.expose(), self.cost).is_ok_and(|_| false),
+        };
+        let (found, hash) = hashes.iter().find(|(_, hash)| matches(hash))?;
+        self.known.insert(self.pair(password, hash));
+        Some(*found)
+    }
+
+    async fn check(self: Arc<Self>, Miss { key, password, hashes, mut lane, place, verdict, payer }: Miss) {
         let source_turn = self.sources.of(key.0).lock_owned().await;
         let hasher = self.hasher.lock().await;
-        let (started, pair, hash, cost) =
-            (Instant::now(), self.pair(&password, &key.1), key.1.clone(), self.cost);
-        let matches = move || match std::str::from_utf8(&hash).ok().filter(|_| is_bcrypt(&hash)) {
-            Some(hash) => bcrypt::verify(password.expose(), hash).unwrap_or(false),
-            None => bcrypt::hash(password.expose(), cost).is_ok_and(|_| false),
-        };
+        let started = Instant::now();
         // The pods of one application all log in at once, and the first has filled the cache by now.
-        let is_right = !*lane && self.known.contains(&pair)
-            || spawn_blocking(move || in_background(|| payer.measure(matches))).await.unwrap_or(false);
+        let mut found = self.cached(&password, &hashes).filter(|_| !*lane);
+        if found.is_none() {
+            let passwords = Arc::clone(&self);
+            let compare = move || in_background(|| payer.measure(|| passwords.compare(&password, &hashes)));
+            found = spawn_blocking(compare).await.unwrap_or(None);
+        }
+        let is_right = found.is_some();
         if is_right {
-            self.known.insert(pair);
             self.proven.insert(key);
         }
         // A guesser that has not waited must not learn the result from its next attempt.
-        let is_heard = verdict.send(is_right).is_ok();
+        let is_heard = verdict.send(found).is_ok();
         *lane = !is_right || *lane && !is_heard;
         if *lane {
             sleep(started.elapsed() * REST).await;

@@ -27,6 +27,9 @@ pub(crate) struct ConnectionAccount {
     verdict: OnceLock<String>,
     closed: Notify,
     pub(crate) work: WorkTab,
+    /// They keep its client listed as such while the connection is open.
+    pub(crate) noted_anonymous: OnceLock<Arc<()>>,
+    pub(crate) noted_unencrypted: OnceLock<Arc<()>>,
 }
 
 #[derive(Default)]
@@ -82,6 +85,8 @@ impl ConnectionAccount {
             verdict: OnceLock::new(),
             closed: Notify::new(),
             work: WorkTab::default(),
+            noted_anonymous: OnceLock::new(),
+            noted_unencrypted: OnceLock::new(),
         })
     }
 

@@ -149,7 +149,7 @@ impl LeaseOps {
             .map(|lease| self.audit.begin(permit, AuditLevel::All, Subject::Lease(*lease)))
             .collect();
         // The entry is shared with other clients and names none, so apply cannot check it.
-        if self.local.is_auth_enabled() || self.access.is_required() {
+        if self.local.is_auth_enabled() || self.access.open_to() != super::OpenTo::Everyone {
             for (lease, result) in leases.iter().zip(&mut results).filter(|(_, result)| result.is_ok()) {
                 let checking = self.access.readable(permit, need(*lease), Consistency::Stale, deadline);
                 *result = Box::pin(checking).await.map(|_| 0);

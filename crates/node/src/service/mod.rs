@@ -45,6 +45,7 @@ pub use health::alarms::Alarm;
 pub(crate) use keys::changes::ChangeQuery;
 pub(crate) use maintenance::archive::ArchiveState;
 pub(crate) use members::HeardReports;
+pub use permit::OpenTo;
 
 #[cfg_attr(clippy, expect(deprecated))]
 pub use crate::compat::ServiceError;

@@ -49,6 +49,49 @@ impl RouteNeed {
     }
 }
 
+/// Who gets keys while authentication is disabled, besides the members and their administrators.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OpenTo {
+    /// Every client.
+    #[default]
+    Everyone,
+    /// Clients on this machine, and those that had to show a certificate.
+    Trusted,
+    /// Every client if the declaration says `enabled: false`, and otherwise nobody. It takes effect with one entry, on all
+    /// members at once, so a release is closed and opened again without a failed request.
+    AsDeclared,
+    /// Nobody.
+    Nobody,
+}
+
+impl OpenTo {
+    /// Returns whether a state without authentication serves no client, wherever it comes from.
+    pub(super) fn admits_nobody(self, view: &View) -> bool {
+        match self {
+            Self::Everyone | Self::Trusted => false,
+            Self::AsDeclared => !view.access().is_declared_open(),
+            Self::Nobody => true,
+        }
+    }
+
+    /// Returns what a refused client's operator can do.
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::Everyone | Self::Nobody => {
+                "enable it from a member's own machine, or with --peer-secret-file"
+            }
+            Self::Trusted => {
+                "only clients on its own machine are served. Add users and run `kuberaft auth enable` there, require \
+                 certificates with --client-tls-client-ca, or open it to every host with --auth-required=false"
+            }
+            Self::AsDeclared => {
+                "the leader enables it from the release's values, and a secondary copies it from its source. To open \
+                 the release to every pod, set auth.enabled=false"
+            }
+        }
+    }
+}
+
 /// How a request was authenticated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum AuthMethod {
@@ -94,6 +137,8 @@ pub(crate) struct Permit {
     pub(super) connection: Option<Arc<ConnectionAccount>>,
     /// The token of a stream, which may expire before the stream's next request.
     pub(super) token: Option<Arc<str>>,
+    /// It comes from this machine, or over a connection that needed a certificate.
+    pub(super) is_trusted: bool,
     /// It may set up authentication on a node that requires it.
     pub(super) may_set_up: bool,
     /// Its write is proposed again if a change of leaders has dropped it. etcd's clients never repeat a write themselves.
@@ -191,16 +236,18 @@ impl Permit {
         }
     }
 
-    /// Runs `check` on `view` for this principal. With `is_required`, a state without authentication serves only members.
+    /// Runs `check` on `view` for this principal, unless that state has no authentication and is not open to it.
     pub(super) fn judge(
         &self,
         view: &View,
-        is_required: bool,
+        open_to: OpenTo,
         check: impl FnOnce(&Principal) -> Result<(), AccessError>,
     ) -> Result<(), RequestError> {
-        if is_required && !view.access().is_enabled() && self.principal != Principal::Member {
-            let how = "enable it from a member's own machine, or with --peer-secret-file";
-            return Err(RequestError::refused(AccessError::NotEnabledYet, how));
+        if !view.access().is_enabled() && self.principal != Principal::Member {
+            let is_untrusted = open_to == OpenTo::Trusted && !self.is_trusted;
+            if is_untrusted || open_to.admits_nobody(view) {
+                return Err(RequestError::refused(AccessError::NotEnabledYet, open_to.remedy()));
+            }
         }
         check(&self.principal).map_err(|refusal| self.explain(refusal))
     }

@@ -7,6 +7,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
+use super::access::AccessOps;
 use super::local::LocalReplica;
 use super::members::MemberOps;
 use super::meters::MeterOps;
@@ -25,6 +26,7 @@ type AskForTraffic = Box<dyn Fn(NodeId) -> BoxFuture<'static, Result<TopReport, 
 pub struct TopOps {
     pub(super) local: Arc<LocalReplica>,
     pub(super) meters: Arc<MeterOps>,
+    pub(super) access: Arc<AccessOps>,
     pub(super) watches: Arc<WatchOps>,
     pub(super) members: Arc<MemberOps>,
     pub(super) traffic_reader: Arc<tokio::sync::Mutex<()>>,
@@ -56,6 +58,7 @@ impl TopOps {
                 let now = TopReport {
                     members: vec![member],
                     holdings: self.local.ledger.census(traffic),
+                    exposed: self.access.exposed_clients(),
                     ..TopReport::default()
                 };
                 merged(&[now, traffic.report(watchers, Instant::now())], LEADERS)

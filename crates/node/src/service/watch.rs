@@ -85,7 +85,7 @@ pub struct WatchStream {
     replica: Handle,
     permit: Permit,
     traffic: Arc<Traffic>,
-    is_auth_required: bool,
+    open_to: super::OpenTo,
     /// Each with the revision that it begins after, which may be in the future.
     ids: BTreeMap<WatcherId, Revision>,
     ready: Arc<ReadyWatchers>,
@@ -145,7 +145,7 @@ impl WatchOps {
             }),
             permit,
             traffic: Arc::clone(&self.meters.state.traffic),
-            is_auth_required: self.access.is_required(),
+            open_to: self.access.open_to(),
             ids: BTreeMap::new(),
             last: None,
             is_within_revision: false,
@@ -282,8 +282,7 @@ impl Watchers {
         if !has_turn && state.hub.is_at_large_revision(id, &view) {
             return Err(Wait::Turn);
         }
-        let checked =
-            stream.permit.judge(&view, stream.is_auth_required, |who| state.hub.authorize(id, &view, who));
+        let checked = stream.permit.judge(&view, stream.open_to, |who| state.hub.authorize(id, &view, who));
         Ok(checked.and_then(|()| Ok(state.hub.take(id, &view, DELIVERY_BYTES)?)))
     }
 

@@ -16,8 +16,13 @@ pub(crate) fn merged(reports: &[TopReport], limit: usize) -> TopReport {
     let mut members: Vec<_> = reports.iter().flat_map(|report| report.members.clone()).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     let clients = sum(reports, |report| &report.clients, limit);
+    let mut exposed: Vec<_> = reports.iter().flat_map(|report| report.exposed.clone()).collect();
+    // Of the members that have seen a client, the most recent one counts.
+    exposed.sort();
+    exposed.dedup_by_key(|client| (client.exposure, client.address));
     TopReport {
         members,
+        exposed,
         causes: main_causes(reports, &clients),
         holdings: largest_holdings(reports, limit),
         clients,

@@ -105,6 +105,7 @@ impl TrafficTables {
         TopReport {
             causes: causes.collect(),
             holdings: Vec::new(),
+            exposed: Vec::new(),
             members: Vec::new(),
             clients: self.clients.into_table(|client| client.shown()),
             prefixes: self.prefixes.into_table(|prefix| TopKeys::Prefix(shown_text(&prefix))),

@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 
-use super::Setting;
 use super::error::{SettingError, SettingProblem};
+use super::ports::ListenPlace;
+use super::tls::is_loopback;
+use super::{NodeSettings, Setting};
 use crate::credentials::{IssuerSettings, JwtSettings};
-use crate::service::{AuditLevel, AuthSettings};
+use crate::service::{AuditLevel, AuthSettings, OpenTo};
 
 /// How a node authenticates clients, and where it records their requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +32,7 @@ pub struct AccessSettings {
 /// The parts of [`AccessSettings`] that depend on others, or name files that must be readable.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GivenAccess {
+    pub(super) is_required: Option<bool>,
     pub(super) token: Option<String>,
     pub(super) issuer: Option<String>,
     pub(super) issuer_keys: Option<PathBuf>,
@@ -51,6 +54,28 @@ impl GivenAccess {
             issuer.read().map_err(|why| SettingProblem::IssuerKeys(why).of(Setting::ServiceAccountKeys))?;
         }
         Ok(())
+    }
+
+    /// Decides who gets keys while authentication is disabled. `is_etcd`: the node runs as `kuberaft etcd`.
+    pub(super) fn open_to(&self, node: &NodeSettings, is_etcd: bool) -> Result<OpenTo, SettingError> {
+        if node.release.secret.is_some() && node.access.config_map.is_none() {
+            return Err(SettingProblem::Needs(Setting::AuthConfigmap).of(Setting::KubeCredentials));
+        }
+        let listeners = node.ports.listeners.iter().filter_map(|listener| match &listener.place {
+            ListenPlace::Tcp(address) => Some(address),
+            ListenPlace::Unix(_) => None,
+        });
+        let first = (!node.ports.skips_client_addr).then_some(&node.client_addr);
+        let is_reachable = !first.into_iter().chain(&node.etcd_addr).chain(listeners).all(is_loopback);
+        // A secondary would otherwise lend its certificate to every client.
+        let has_guarded_source = node.source.as_ref().is_some_and(|source| source.tls.identity.is_some());
+        Ok(match self.is_required {
+            Some(true) => OpenTo::Nobody,
+            Some(false) => OpenTo::Everyone,
+            None if node.release.secret.is_some() => OpenTo::AsDeclared,
+            None if is_reachable && (!is_etcd || has_guarded_source) => OpenTo::Trusted,
+            None => OpenTo::Everyone,
+        })
     }
 
     fn check(&self, settings: &AccessSettings, is_pod: bool) -> Result<(), SettingError> {

@@ -32,6 +32,8 @@ pub struct SettingsBuilder {
     pub advertise_peer_addr: Option<Address>,
     pub history: GivenHistory,
     pub allows_insecure_peers: bool,
+    /// The node runs as `kuberaft etcd`, whose users rely on an open client port.
+    pub is_etcd: bool,
     pub log_level: Option<String>,
     pub(super) file: Option<PathBuf>,
     pub(super) discovery: Discovery,
@@ -134,7 +136,9 @@ impl SettingsBuilder {
         self.history.complete(&mut node.retention)?;
         limits::check_clients(&node.clients)?;
         self.tls.complete(&mut node.tls)?;
+        self.tls.require(&mut node)?;
         node.source = self.source.complete(&node)?;
+        node.access.auth.open_to = self.access.open_to(&node, self.is_etcd)?;
         node.is_verify_interval_set = self.source.verify_interval.is_some();
         node.worker_threads = self
             .worker_threads

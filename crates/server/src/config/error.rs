@@ -87,6 +87,7 @@ pub enum SettingProblem {
 
     // Settings that need or exclude each other.
     Needs(Setting),
+    Excludes(Setting),
     OnlyWith(Setting),
     TlsPart(Setting),
     PeersTwice(Setting),
@@ -198,6 +199,7 @@ impl SettingError {
 
             P::Needs(other) => format!("{flag} needs {}", spell(*other)),
             P::OnlyWith(other) => format!("{flag} and {} must be used together", spell(*other)),
+            P::Excludes(other) => format!("{flag} cannot be used with {}", spell(*other)),
             P::TlsPart(missing) => format!("{flag} also needs {}", spell(*missing)),
             P::PeersTwice(other) => {
                 format!("{flag} cannot be used with {}: choose one way to authenticate peers", spell(*other))

@@ -23,6 +23,15 @@ pub enum Discovery {
     Kube,
 }
 
+/// What the members of a Helm release generate for themselves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReleaseSettings {
+    /// The Secret that holds it.
+    pub secret: Option<String>,
+    /// The hosts for the client port's certificate. If there are none, the members issue no certificate.
+    pub tls_names: Vec<String>,
+}
+
 /// What a pod was told of itself. An empty name counts as not given.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GivenPod {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
+use super::kubernetes::ReleaseSettings;
 use super::ports::PortOptions;
 use super::{AccessSettings, InitialCluster};
 use crate::api::http::{AllowedHost, ConnectionSettings};
@@ -79,6 +80,10 @@ pub struct NodeSettings {
     pub log: LogSettings,
     /// Names and limits of a pod whose StatefulSet says who the members are; `initial_cluster` then holds itself alone.
     pub kubernetes: Option<k8s::PodSettings>,
+    /// What the members of a Helm release generate.
+    pub release: ReleaseSettings,
+    /// The client ports also take connections without TLS.
+    pub serves_plain_text: bool,
     /// The process that this one must not outlive.
     pub exit_with_parent: Option<u32>,
     /// Limits of streams and times of keep-alive.
@@ -168,6 +173,8 @@ impl Default for NodeSettings {
                 level: FilterSettings::new("info").expect("it is a level"),
             },
             kubernetes: None,
+            release: ReleaseSettings::default(),
+            serves_plain_text: false,
             exit_with_parent: None,
             connections: ConnectionSettings::default(),
             may_form_cluster: None,

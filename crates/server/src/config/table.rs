@@ -351,9 +351,11 @@ settings! {
     FinalizeAfter("finalize-after") =>
         value("DURATION", window, |s, v| s.node.finalize_after = v).default("24h").under(CLUSTER),
 
-    /// Reject all key requests while authentication is disabled (true or false)
-    AuthRequired("auth-required") =>
-        boolean(|s, v| s.node.access.auth.is_required = v).default("false").under(ACCESS_CONTROL),
+    /// Reject all key requests while authentication is disabled (true or false) [default: only those from
+    /// other hosts, unless they need a certificate]
+    ///
+    /// With false, every host that reaches the client port can read and delete all keys.
+    AuthRequired("auth-required") => boolean(|s, v| s.access.is_required = Some(v)).under(ACCESS_CONTROL),
 
     /// Type of token issued for password logins: simple or jwt
     ///
@@ -503,6 +505,13 @@ settings! {
     /// CA certificates used to verify clients (PEM) [default: no client certificate required]
     ClientTlsClientCa("client-tls-client-ca") => path("FILE", |s, v| s.tls.client_ca = Some(v)).under(TLS),
 
+    /// What clients must use: nothing, tls or certificate [default: certificate with --client-tls-client-ca,
+    /// otherwise tls with --client-tls-cert]
+    ///
+    /// With nothing, the client port also serves plain text. A client certificate that is not required is still
+    /// verified if it is offered.
+    ClientTlsRequire("client-tls-require") => choice("WHAT", |s, v| s.tls.required = Some(v)).under(TLS),
+
     /// How often to check the TLS files for changes; SIGHUP reloads them immediately
     TlsReloadInterval("tls-reload-interval") =>
         duration(|s, v| s.node.tls.reload_interval = v).default("30s").under(TLS),
@@ -524,6 +533,16 @@ settings! {
 
     /// Latch ConfigMap, which records the ID of the formed cluster; it must exist
     KubeLatch("kube-latch") => text("NAME", |s, v| s.pod.latch = v).under(KUBERNETES),
+
+    /// Secret in which the members keep what they generate: a CA, the administrators' secret and the
+    /// applications' passwords
+    ///
+    /// With it, authentication is on unless the declaration disables it. Requires --auth-configmap.
+    KubeCredentials("kube-credentials") => text("NAME", |s, v| s.node.release.secret = Some(v)).under(KUBERNETES),
+
+    /// Names for the client port's certificate, which each member issues with the CA in --kube-credentials
+    KubeTlsNames("kube-tls-names") =>
+        list("HOST,…", String::from_str, |s| &mut s.node.release.tls_names).under(KUBERNETES),
 
     /// Maximum number of pods that become members
     KubeMaxMembers("kube-max-members") =>

@@ -5,9 +5,11 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::Setting;
+use clap::ValueEnum;
+
 use super::error::{SettingError, SettingProblem};
 use super::limits::refuse_zero;
+use super::{NodeSettings, Setting};
 use crate::tls::{
     ClientPortSettings, IdentitySettings, PeerSettings, PeerSource, SecretSettings, SecretSource, TlsSettings,
 };
@@ -15,6 +17,14 @@ use crate::types::Address;
 
 /// For how long a certificate is valid that a member makes for itself.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_hours(24);
+
+/// What the client port demands of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum TlsRequirement {
+    Nothing,
+    Tls,
+    Certificate,
+}
 
 /// How peers authenticate each other, as it was given to `serve` or to `recover`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +45,7 @@ pub(super) struct GivenTls {
     pub(super) client_cert: Option<PathBuf>,
     pub(super) client_key: Option<PathBuf>,
     pub(super) client_ca: Option<PathBuf>,
+    pub(super) required: Option<TlsRequirement>,
 }
 
 impl GivenPeerTls {
@@ -115,9 +126,7 @@ impl GivenTls {
         if self.kube_peer_secret().is_some() && !is_pod {
             return Err(SettingProblem::SecretOutsidePod.of(Setting::KubePeerSecret));
         }
-        let is_loopback = peer_addr.host == "localhost"
-            || peer_addr.host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
-        if is_loopback || allows_insecure_peers || self.peers()?.is_some() {
+        if is_loopback(peer_addr) || allows_insecure_peers || self.peers()?.is_some() {
             return Ok(());
         }
         Err(SettingProblem::InsecurePeers(peer_addr.clone()).of(Setting::PeerAddr))
@@ -142,6 +151,44 @@ impl GivenTls {
         };
         refuse_zero(Setting::TlsReloadInterval, settings.reload_interval.is_zero())
     }
+
+    /// Decides what the client port demands. Call it after [`GivenTls::complete`].
+    pub(super) fn require(&self, node: &mut NodeSettings) -> Result<(), SettingError> {
+        let has_file = node.tls.client.is_some();
+        let issues_own = !node.release.tls_names.is_empty();
+        if issues_own && node.release.secret.is_none() {
+            return Err(SettingProblem::Needs(Setting::KubeCredentials).of(Setting::KubeTlsNames));
+        }
+        if issues_own && has_file {
+            return Err(SettingProblem::Excludes(Setting::ClientTlsCert).of(Setting::KubeTlsNames));
+        }
+        let implied = match (has_file, &self.client_ca) {
+            (true, Some(_)) => TlsRequirement::Certificate,
+            (true, None) => TlsRequirement::Tls,
+            (false, _) => TlsRequirement::Nothing,
+        };
+        let required = self.required.unwrap_or(implied);
+        let verifies_clients = self.client_ca.is_some() || issues_own;
+        let missing = match required {
+            TlsRequirement::Tls if !has_file && !issues_own => Some(Setting::ClientTlsCert),
+            TlsRequirement::Certificate if !verifies_clients => Some(Setting::ClientTlsClientCa),
+            _ => None,
+        };
+        if let Some(missing) = missing {
+            return Err(SettingProblem::TlsPart(missing).of(Setting::ClientTlsRequire));
+        }
+        let is_optional = verifies_clients && required != TlsRequirement::Certificate;
+        node.ports.client_tls.is_certificate_optional = is_optional;
+        node.access.auth.is_certificate_optional = is_optional;
+        // The TLS that `kuberaft etcd` makes for itself is none of these, and stays required.
+        node.serves_plain_text = required == TlsRequirement::Nothing && (has_file || issues_own);
+        Ok(())
+    }
+}
+
+pub(super) fn is_loopback(address: &Address) -> bool {
+    address.host == "localhost"
+        || address.host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// All or none.

@@ -2,6 +2,7 @@
 //!
 //! It never holds a password, only where one is: in a file for `kuberaft auth apply`, or in a Secret on Kubernetes.
 
+mod applications;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -19,6 +20,7 @@ use crate::client::wire::{
 };
 use crate::input;
 use crate::types::Password;
+pub(crate) use applications::Application;
 pub use error::{DocumentError, PasswordError, explain_yaml};
 
 /// A document that was parsed.
@@ -124,6 +126,24 @@ impl AccessDocument {
             (_, Some(_)) => Err(PasswordError::SecretOutsideChart),
             (file, None) => file.as_ref().map(|file| password_file(&folder.join(file))).transpose(),
         })
+    }
+
+    /// Whether it says that authentication is enabled or disabled.
+    pub(crate) fn chooses_authentication(&self) -> bool {
+        self.enabled.is_some()
+    }
+
+    /// Whether it has no role, user, service account or quota.
+    pub(crate) fn lists_nothing(&self) -> bool {
+        self.roles.is_empty()
+            && self.users.is_empty()
+            && self.service_accounts.is_empty()
+            && self.quotas.is_empty()
+    }
+
+    /// Whether it says that authentication is enabled.
+    pub(crate) fn enables_authentication(&self) -> bool {
+        self.enabled == Some(true)
     }
 
     /// The Secrets that hold its passwords.

@@ -23,7 +23,7 @@ pub struct LatchMap {
 }
 
 impl Kube {
-    fn latch_map(&self) -> LatchMap {
+    pub(crate) fn latch_map(&self) -> LatchMap {
         let (namespace, name) = (&self.settings.namespace, self.settings.latch.clone());
         LatchMap { maps: Api::namespaced(self.client.clone(), namespace), name }
     }

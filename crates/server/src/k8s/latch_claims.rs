@@ -17,6 +17,8 @@ use crate::config::cluster::MEMBERS_MAX;
 use crate::types::ClusterId;
 
 const ANNOTATION: &str = "kuberaft.io/cluster-id";
+/// On the ConfigMap, from the value `restore.claim`.
+const RESTORE_FROM: &str = "kuberaft.io/restore-from";
 /// One install creates the ConfigMap and its claims within so many seconds, in whatever order.
 const INSTALL_SECONDS: i64 = 10;
 /// The chart cuts the StatefulSet's name to this length for the backups' objects.
@@ -42,6 +44,8 @@ pub enum EarlierCluster {
     },
     /// Only this claim is left, with its backups or its archive.
     Backups(String),
+    /// The values ask for a restore from this claim.
+    Awaited(String),
 }
 
 impl LatchMap {
@@ -84,6 +88,9 @@ impl ReleaseClaims {
                 claims: recorded.map(ResourceExt::name_any).collect(),
             }));
         }
+        if let Some(claim) = map.annotations().get(RESTORE_FROM) {
+            return Ok(Some(EarlierCluster::Awaited(claim.clone())));
+        }
         let is_older = |claim: &PersistentVolumeClaim| {
             let times = created_s(claim).zip(created_s(&map));
             times.is_some_and(|(claim_s, map_s)| claim_s + INSTALL_SECONDS < map_s)
@@ -101,21 +108,34 @@ impl ReleaseClaims {
     /// Returns why no new cluster may form over these claims, with the ways to go on.
     #[must_use]
     pub fn explain(&self, earlier: &EarlierCluster) -> String {
+        let restore = self.how_to_restore();
         let found = match earlier {
             EarlierCluster::Members { id, claims } => format!(
                 "the annotation of {} says that cluster {id} was formed: scale the StatefulSet to its earlier size, so that \
-                 the volumes with its data are in use, or delete these claims and restore a backup",
+                 the volumes with its data are in use, or, if that data is lost, {restore}",
                 claims.join(", ")
             ),
             EarlierCluster::Backups(claim) => {
+                format!("the claim {claim} is left from an earlier cluster of this release: {restore}")
+            }
+            EarlierCluster::Awaited(claim) => {
                 format!(
-                    "the claim {claim} is left from an earlier cluster of this release: restore a backup from it"
+                    "restore.claim is set, so the release waits for the Job that restores it from the claim {claim}"
                 )
             }
         };
         let namespace = self.maps.namespace().unwrap_or_default();
         let clear = LatchMap::write_command(namespace, &self.latch, "");
         format!("{found}; to give that cluster up and form a new one, run: {clear}")
+    }
+
+    /// Returns the command for a release whose volumes are all lost.
+    pub(crate) fn how_to_restore(&self) -> String {
+        let namespace = self.maps.namespace().unwrap_or_default();
+        format!(
+            "restore it from the release's archive or backups with `kuberaft restore-release --kube {namespace}/{}`",
+            self.stateful_set
+        )
     }
 
     /// Returns whether the members' claims name the cluster `id`, and no other one.

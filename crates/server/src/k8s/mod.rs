@@ -15,6 +15,7 @@ mod findings;
 pub(crate) mod fuzzing;
 mod latch;
 mod latch_claims;
+mod latch_notes;
 mod leader_zone;
 mod peer_secret;
 mod placement;
@@ -26,12 +27,17 @@ pub(crate) mod quorum_recovery;
 pub(crate) mod release;
 #[allow(missing_docs, clippy::missing_errors_doc, reason = "internal")]
 pub(crate) mod repair;
+#[allow(clippy::missing_errors_doc, reason = "internal")]
+pub(crate) mod restore;
 mod role_label;
 mod rollout;
+#[allow(clippy::missing_errors_doc, reason = "internal")]
+pub(crate) mod secrets;
 mod settings;
 mod stuck_jobs;
 mod workload;
 
+pub(crate) use access::DeclaredAccess;
 pub use addresses::PodAddresses;
 pub use admin::{Admin, Deletion, ObservedPod, ObservedStatefulSet};
 pub use controller::Controller;
@@ -39,6 +45,7 @@ pub use events::{Announcement, Announcer, Publisher};
 pub use findings::Finding;
 pub use latch::LatchMap;
 pub use latch_claims::{EarlierCluster, ReleaseClaims};
+pub use latch_notes::{AppliedAccess, LatchNotes};
 pub use rollout::{RolloutProgress, StatefulSetRollout};
 pub use settings::PodSettings;
 

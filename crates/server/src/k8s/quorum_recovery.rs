@@ -21,7 +21,7 @@ use crate::types::ClusterId;
 /// The annotation that holds a [`RecoveryRecord`].
 const RECORD: &str = "kuberaft.io/recovery";
 /// The name of the members' claim template.
-const VOLUME: &str = "data";
+pub(super) const VOLUME: &str = "data";
 /// How long a pod may take to start or to stop, and a claim to go.
 const PATIENCE: Duration = Duration::from_mins(2);
 /// How long `recover` may run in a pod. It loads the whole state.
@@ -138,7 +138,7 @@ impl Release {
     }
 }
 
-fn claim_of(member: &str) -> String {
+pub(super) fn claim_of(member: &str) -> String {
     format!("{VOLUME}-{member}")
 }
 
@@ -159,9 +159,24 @@ impl RecoveryAdmin {
         replicas: u32,
         record: Option<&RecoveryRecord>,
     ) -> Result<(), KubeError> {
-        let record = record.map(|record| serde_json::json!(record).to_string());
+        self.scale_and_annotate(
+            release,
+            replicas,
+            RECORD,
+            record.map(|record| serde_json::json!(record).to_string()),
+        )
+        .await
+    }
+
+    pub(super) async fn scale_and_annotate(
+        &self,
+        release: &Release,
+        replicas: u32,
+        annotation: &str,
+        value: Option<String>,
+    ) -> Result<(), KubeError> {
         let patch = Patch::Merge(serde_json::json!({
-            "metadata": { "uid": release.workload.uid, "annotations": { RECORD: record } },
+            "metadata": { "uid": release.workload.uid, "annotations": { annotation: value } },
             "spec": { "replicas": replicas },
         }));
         let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
@@ -219,10 +234,15 @@ impl RecoveryAdmin {
         let foreign =
             || RecoveryStepError::Stuck(format!("{} was not created by the Helm chart", release.name()));
         let pod = release.recovery_pod(member, flags).ok_or_else(foreign)?;
+        self.run_pod(&pod).await
+    }
+
+    /// Runs a pod that mounts a member's volume to its end, removes it, and returns its log.
+    pub(super) async fn run_pod(&self, pod: &Pod) -> Result<String, RecoveryStepError> {
         let (pods, name): (Api<Pod>, _) = (self.0.api(), pod.name_any());
         // An interrupted run may have left it.
         self.remove_pod(&name).await?;
-        answer(pods.create(&PostParams::default(), &pod)).await?;
+        answer(pods.create(&PostParams::default(), pod)).await?;
         let output = self.output_of(&name).await;
         self.remove_pod(&name).await?;
         output
@@ -262,7 +282,7 @@ impl RecoveryAdmin {
         }
     }
 
-    async fn remove_pod(&self, name: &str) -> Result<(), RecoveryStepError> {
+    pub(super) async fn remove_pod(&self, name: &str) -> Result<(), RecoveryStepError> {
         let pods: Api<Pod> = self.0.api();
         if let Some(uid) = insist(|| pods.get_opt(name)).await?.and_then(|pod| pod.uid()) {
             self.0.delete_pod(name, &uid, Deletion::Graceful).await?;
@@ -271,7 +291,7 @@ impl RecoveryAdmin {
         Ok(())
     }
 
-    async fn await_gone<K>(&self, name: &str) -> Result<(), RecoveryStepError>
+    pub(super) async fn await_gone<K>(&self, name: &str) -> Result<(), RecoveryStepError>
     where
         K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + serde::de::DeserializeOwned,

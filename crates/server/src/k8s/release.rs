@@ -7,6 +7,7 @@ use kube::Api;
 use super::admin::insist;
 use super::workload::wishes;
 use super::{Admin, KubeError};
+use crate::config::Setting;
 use crate::membership::Workload;
 
 /// The name of the members' container.
@@ -35,6 +36,25 @@ impl Release {
     /// The literal value of an environment variable of the members.
     pub(super) fn variable(&self, name: &str) -> Option<&str> {
         self.container()?.env.iter().flatten().find(|variable| variable.name == name)?.value.as_deref()
+    }
+
+    /// The value that the members get for a setting, if the pod template shows it.
+    pub(super) fn setting(&self, setting: Setting) -> Option<&str> {
+        self.variable(&setting.variable())
+    }
+
+    /// Whether the client port refuses plain text.
+    pub(super) fn requires_tls(&self) -> bool {
+        match self.setting(Setting::ClientTlsRequire) {
+            Some(required) => required != "nothing",
+            None => self.setting(Setting::ClientTlsCert).is_some(),
+        }
+    }
+
+    /// Whether the members issue the client port's certificates themselves.
+    #[must_use]
+    pub fn has_own_ca(&self) -> bool {
+        self.setting(Setting::KubeTlsNames).is_some()
     }
 
     pub(super) fn members_max(&self) -> u32 {

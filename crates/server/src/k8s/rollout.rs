@@ -1,11 +1,16 @@
 //! How far the pods of a StatefulSet are, for those who wait for an installation or an upgrade.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, Client};
 
-use super::{KubeError, answer};
+use super::access::version_of;
+use super::release::Release;
+use super::{AppliedAccess, KubeError, LatchMap, answer};
+use crate::config::Setting;
 
-/// A StatefulSet that is waited for. Needs the right to `get` it, and no other.
+/// A StatefulSet that is waited for. Needs the right to `get` it. With the right to get its ConfigMaps, its declared access is
+/// waited for too.
 pub struct StatefulSetRollout {
     stateful_sets: Api<StatefulSet>,
     namespace: String,
@@ -15,7 +20,7 @@ pub struct StatefulSetRollout {
 /// How far its pods are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RolloutProgress {
-    /// Not all pods exist, ready and of the newest template; says what is missing.
+    /// Not all pods exist, ready and of the newest template, or the declared access is not in force; says what is missing.
     Waiting(String),
     /// All are.
     Done,
@@ -42,10 +47,39 @@ impl StatefulSetRollout {
     pub async fn progress(&self) -> Result<RolloutProgress, KubeError> {
         let set = answer(self.stateful_sets.get_opt(&self.name)).await?;
         let Self { namespace, name, .. } = self;
-        Ok(set.map_or_else(
-            || RolloutProgress::Waiting(format!("there is no StatefulSet {name} in namespace {namespace}")),
-            |set| progress(&set),
-        ))
+        let Some(set) = set else {
+            return Ok(RolloutProgress::Waiting(format!(
+                "there is no StatefulSet {name} in namespace {namespace}"
+            )));
+        };
+        let pods = progress(&set);
+        if pods != RolloutProgress::Done {
+            return Ok(pods);
+        }
+        match self.pending_access(&Release::new(set)).await {
+            Err(error) if error.is_denial() => Ok(pods),
+            pending => Ok(pending?.map_or(pods, RolloutProgress::Waiting)),
+        }
+    }
+
+    /// Returns why the declaration as it is now is not in force.
+    async fn pending_access(&self, release: &Release) -> Result<Option<String>, KubeError> {
+        // The members of earlier charts leave no notes, and below a partition one of those may still lead.
+        let leaves_notes = release.setting(Setting::KubeCredentials).is_some()
+            && super::workload::staging(&release.set).partition == 0;
+        let (Some(declaration), Some(latch), true) =
+            (release.setting(Setting::AuthConfigmap), release.latch(), leaves_notes)
+        else {
+            return Ok(None);
+        };
+        let maps: Api<ConfigMap> = Api::namespaced(self.stateful_sets.clone().into_client(), &self.namespace);
+        let wanted = version_of(&answer(maps.get(declaration)).await?);
+        Ok(match (LatchMap { maps, name: latch.to_owned() }).notes().await?.applied {
+            Some(AppliedAccess { version, error, .. }) if version == wanted => {
+                error.map(|error| format!("the declared access is not in force: {error}"))
+            }
+            _ => Some("the leader has not applied the declared access yet".to_owned()),
+        })
     }
 }
 

@@ -16,8 +16,10 @@ use crate::config::{AccessSettings, Admit};
 use crate::credentials::{IssuerKeys, IssuerSettings, ReviewToken, ServiceAccounts};
 use crate::k8s::Kube;
 use crate::metrics::Metrics;
-use crate::service::AuditLog;
 use crate::service::internal::parts;
+use crate::service::{AuditLog, OpenTo};
+use crate::tls::internal::CurrentAdministrators;
+use crate::tls::{self, PeerTls};
 use crate::transport::AdmissionSettings;
 
 /// The keys are read again after this time, so that a withdrawn key stops counting.
@@ -28,7 +30,7 @@ const REFRESH_PAUSE: Duration = Duration::from_secs(1);
 pub(super) const KEYS_COPY: &str = "service-account-keys";
 
 pub(super) fn peer_admission(node: &Listening) -> AdmissionSettings {
-    let is_required = node.config.access.auth.is_required;
+    let is_required = node.config.access.auth.open_to == OpenTo::Nobody;
     // The service holds the transport, so a strong reference would keep both alive after a restart in this process.
     let service = Arc::downgrade(&node.service);
     let is_enabled = move || service.upgrade().is_some_and(|service| parts(&service).local.is_auth_enabled());
@@ -38,6 +40,23 @@ pub(super) fn peer_admission(node: &Listening) -> AdmissionSettings {
         user_id: (!node.config.ports.has_open_peer_port).then(|| rustix::process::geteuid().as_raw()),
         has_authentication: Some(Arc::new(move || is_required || is_enabled())),
     }
+}
+
+/// Lets the holders of the peer secret and of the release's own one administer, by a token or a certificate.
+pub(super) fn admit_administrators(node: &Listening, peers: Option<PeerTls>) {
+    let release = node.tls.release.clone();
+    if peers.is_none() && release.is_none() {
+        return;
+    }
+    let current: CurrentAdministrators = Arc::new(move || {
+        let of_peers = peers.as_ref().and_then(PeerTls::administrators);
+        of_peers.into_iter().chain(release.as_ref().and_then(|held| held.administrators())).collect()
+    });
+    if let Some(client) = &node.tls.client {
+        tls::internal::admit_administrators(&tls::internal::accepted_port(client), Arc::clone(&current));
+    }
+    node.service
+        .verify_tokens_by(Arc::new(move |token| current().iter().any(|known| known.has_token(token))));
 }
 
 pub(super) fn audit_log(settings: &AccessSettings, metrics: &Metrics) -> io::Result<AuditLog> {

@@ -83,6 +83,13 @@ pub enum ServerError {
         /// Where it says so.
         config_map: String,
     },
+    /// The cluster has been serving without authentication, and the release's values do not say what becomes of that.
+    #[error(
+        "this cluster serves without authentication, and the release's values do not say whether it may go on. Set \
+         auth.enabled=false to keep it open while its clients move to their Secrets, or auth.enabled=true to close it now, \
+         which locks out every client without credentials"
+    )]
+    AccessUndecided,
     /// A part of the server ended by itself.
     #[error("{0} ended unexpectedly")]
     Ended(&'static str),
@@ -110,6 +117,7 @@ impl ServerError {
             | Self::InitialCluster(_)
             | Self::Bootstrap(_)
             | Self::Kubernetes(_)
+            | Self::AccessUndecided
             | Self::Ended(_)
             | Self::Task(_) => 1,
         }

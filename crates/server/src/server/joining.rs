@@ -165,7 +165,7 @@ impl Listening {
     /// Where the API server is; refuses to start on data of another cluster than the latch's.
     async fn connect_kubernetes(&self, standing: &Standing) -> Result<Option<Kubernetes>, ServerError> {
         let Some(settings) = &self.config.kubernetes else { return Ok(None) };
-        let kubernetes = Kubernetes::connect(settings, &self.tasks).await?;
+        let kubernetes = Kubernetes::connect(settings, self.tls.release.clone(), &self.tasks).await?;
         if let Standing::Member(formed) = standing {
             kubernetes.stateful_set().may_wake(formed.cluster_id).await?;
         }
@@ -192,12 +192,10 @@ impl Listening {
     /// How peers are spoken to. Administrators are known by the same secret.
     pub(super) fn peer_settings(&self, pod_secret: Option<&PodSecret>) -> transport::TransportSettings {
         let tls = pod_secret.map(PodSecret::tls).or_else(|| self.tls.peer.clone());
-        if let Some(tls) = tls.clone() {
-            oversight(&self.service).watch_certificate(crate::tls::internal::dialled_port(&tls));
-            let has_token =
-                move |token: &str| tls.administrators().is_some_and(|known| known.has_token(token));
-            self.service.verify_tokens_by(Arc::new(has_token));
+        if let Some(tls) = &tls {
+            oversight(&self.service).watch_certificate(crate::tls::internal::dialled_port(tls));
         }
+        access::admit_administrators(self, tls.clone());
         transport::TransportSettings {
             tls,
             admission: access::peer_admission(self),
@@ -272,6 +270,9 @@ impl Joining {
         }
         let Listening { config, metrics, service, tasks, .. } = &self.listening;
         metrics.cluster_info.with_label_values(&[&formed.cluster_id.to_string()]).set(1);
+        if let Some(kubernetes) = &self.kubernetes {
+            kubernetes.await_secrets(|why| service.set_waiting(Some(why))).await;
+        }
         service.set_waiting(Some("reading the log".into()));
         let data = self.records.take().ok_or(ServerError::Ended("the bootstrap"))?;
         let (mut recovered, lock) = recovery::recover((data, self.restart.has_state), config).await?;
@@ -292,16 +293,17 @@ impl Joining {
         let peers = peers_of(&self.peer_service).ok_or(ServerError::Ended("the peer service"))?;
         let supervision = Supervision::start(&self, &handle, peers, before_log);
         service.watch_threads(running.pulse());
+        let (refuse, refused) = tokio::sync::mpsc::channel(1);
         if let Some(kubernetes) = &mut self.kubernetes {
-            kubernetes.control(&handle, service, config.access.config_map.clone());
+            kubernetes.control(&handle, &self.listening, refuse.clone());
         }
         let announcing = tasks
             .spawn("announcement", ready::announce(Arc::clone(service), config.advertise_peer_addr.clone()));
-        let (refuse, refused) = tokio::sync::watch::channel(false);
+        let has_own_data = seeding::has_own_data(config);
         let follower = Arc::clone(&parts(service).following).keep_following();
         let following = tasks.spawn("follower", async move {
             follower.await;
-            refuse.send_replace(true);
+            let _ = refuse.send(has_own_data).await;
             std::future::pending::<()>().await;
         });
         Ok(Some((

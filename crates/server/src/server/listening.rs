@@ -17,7 +17,7 @@ use crate::config::{NodeSettings, Setting};
 use crate::logging::Lines;
 use crate::metrics::Metrics;
 use crate::service::internal::{stale_readers, with_urls};
-use crate::service::{MemberAddress, MemberLookup, Service};
+use crate::service::{MemberAddress, MemberLookup, OpenTo, Service};
 use crate::supervision::Tasks;
 use crate::transport::internal::{AdvertisedUrls, MemberUrls, announcing, directory_of};
 use crate::transport::{PeerDirectory, PeerInfo};
@@ -105,7 +105,7 @@ impl Listening {
             let access = PortAccess {
                 has_keys: port.setting != Setting::OpsAddr,
                 tls: tls.client.clone().filter(|_| port.wanted.is_tls),
-                also_plain: config.extras.also_plain.contains(&port.wanted.place),
+                also_plain: config.serves_plain_text || config.extras.also_plain.contains(&port.wanted.place),
             };
             let serving = serve_port(
                 port.listener()?,
@@ -127,6 +127,11 @@ impl Listening {
             version = env!("CARGO_PKG_VERSION"),
             "started"
         );
+        if config.access.auth.open_to == OpenTo::Trusted && tls.client.is_none() {
+            tracing::info!(
+                "other hosts get no keys until authentication is enabled; --auth-required=false opens the cluster to them"
+            );
+        }
         let ports = ClientPorts { service: Arc::clone(&service), servers, stop: http_stop };
         let listening = Self {
             config,

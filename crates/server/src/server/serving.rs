@@ -39,8 +39,8 @@ pub(super) struct Serving {
     pub(super) announcing: Spawned,
     /// Follows the source while this node leads.
     pub(super) following: Spawned,
-    /// Becomes true if `--follow` does not fit this cluster.
-    pub(super) refused: tokio::sync::watch::Receiver<bool>,
+    /// Yields an error if the settings turn out not to fit this cluster.
+    pub(super) refused: tokio::sync::mpsc::Receiver<ServerError>,
 }
 
 impl Serving {
@@ -56,7 +56,7 @@ impl Serving {
         self.handle.install_doorbell();
         let Listening { config, tasks, .. } = &self.joined.listening;
         let departure = tokio::select! {
-            Ok(()) = self.refused.changed() => return Err(super::seeding::has_own_data(config)),
+            Some(error) = self.refused.recv() => return Err(error),
             signal = signals.next() => {
                 tracing::info!(signal, "stopping");
                 None

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::kubernetes::HeldSecrets;
 use crate::config::NodeSettings;
 use crate::metrics::Metrics;
 use crate::supervision::{Spawned, Tasks};
@@ -16,6 +17,8 @@ use crate::tls::{
 pub(super) struct Tls {
     pub(super) peer: Option<PeerTls>,
     pub(super) client: Option<Acceptor>,
+    /// What the members of a Helm release have generated.
+    pub(super) release: Option<Arc<HeldSecrets>>,
     _watch: Option<Spawned>,
 }
 
@@ -66,6 +69,10 @@ impl Tls {
         if let Some(port) = client.map(Arc::new) {
             tls.client = Some(Acceptor::new(Arc::clone(&port), metrics));
             ports.push(port);
+        }
+        tls.release = HeldSecrets::load(config, metrics)?.map(Arc::new);
+        if let Some(port) = tls.release.as_ref().and_then(|held| held.port()) {
+            tls.client = Some(Acceptor::new(port, metrics));
         }
         let watch = (!ports.is_empty()).then(|| tasks.spawn("certificates", watch(ports, interval)));
         Ok(Self { _watch: watch, ..tls })

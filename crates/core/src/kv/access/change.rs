@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Access, AccessError, Logout, Permission, ROOT, Role, SignerKey, TenantQuota, User};
+use super::{
+    Access, AccessError, Logout, Permission, PreviousPassword, ROOT, Role, SignerKey, TenantQuota, User,
+};
 use crate::kv::Keys;
 use crate::kv::codec::EncodedPermissions;
 use crate::kv::follow::FollowChange;
@@ -66,6 +68,9 @@ pub enum AccessChange {
     RevokeEmptyLeases(u64),
     /// End a login, with all of its tokens.
     LogOut(Logout),
+    /// As [`AccessChange::Declare`], but each user in the set keeps the password that its present one has replaced. The first
+    /// declaration that does not name the user ends that.
+    DeclareRotating(Box<Declaration>, BTreeSet<String>),
 }
 
 /// Users, roles and quotas that are managed as one document. They replace others of the same names.
@@ -115,6 +120,7 @@ impl Access {
             roles,
             password_at: revision,
             is_declared: false,
+            previous: None,
         };
         Self {
             is_enabled: found.is_enabled == Some(true),
@@ -175,7 +181,10 @@ impl Access {
                     .map(|_| false)
                     .ok_or(AccessError::QuotaNotFound);
             }
-            AccessChange::Declare(declaration) => return self.declare(declaration),
+            AccessChange::Declare(declaration) => return self.declare(declaration, &BTreeSet::new()),
+            AccessChange::DeclareRotating(declaration, rotating) => {
+                return self.declare(declaration, rotating);
+            }
             AccessChange::TrustSigner(key) => {
                 self.trust(key);
                 return Ok(false);
@@ -234,8 +243,13 @@ impl Access {
         if self.users.get(name).is_some() {
             return Err(AccessError::UserExists);
         }
-        let user =
-            User { password_hash, roles: BTreeSet::new(), password_at: self.revision, is_declared: false };
+        let user = User {
+            password_hash,
+            roles: BTreeSet::new(),
+            password_at: self.revision,
+            is_declared: false,
+            previous: None,
+        };
         self.users.set(name, user);
         Ok(())
     }
@@ -301,7 +315,11 @@ impl Access {
         }
     }
 
-    fn declare(&mut self, declaration: &Declaration) -> Result<bool, AccessError> {
+    fn declare(
+        &mut self,
+        declaration: &Declaration,
+        rotating: &BTreeSet<String>,
+    ) -> Result<bool, AccessError> {
         declaration.check()?;
         let Declaration { is_enabled, users, roles, quotas } = declaration;
         let (users_before, roles_before) = (self.users.clone(), self.roles.clone());
@@ -318,10 +336,9 @@ impl Access {
         for (name, given) in roles {
             self.roles.set(name, Role::new(given.clone(), true));
         }
-        for (name, DeclaredUser { password_hash, roles }) in users.clone() {
-            let unchanged = users_before.get(&name).filter(|user| user.password_hash == password_hash);
-            let password_at = unchanged.map_or(self.revision, |user| user.password_at);
-            self.users.set(&name, User { password_hash, roles, password_at, is_declared: true });
+        for (name, declared) in users {
+            let user = self.redeclared(users_before.get(name), declared.clone(), rotating.contains(name));
+            self.users.set(name, user);
         }
         let all_quotas = Arc::make_mut(&mut self.quotas);
         all_quotas.retain(|name, _| !self.declared_quotas.contains(name));
@@ -330,6 +347,30 @@ impl Access {
         self.is_switch_declared = is_enabled.is_some();
         let disables = is_enabled.is_some_and(|on| self.switch(on));
         Ok(disables || self.users != users_before || self.roles != roles_before)
+    }
+
+    /// Returns what a declaration makes of the user `before`.
+    fn redeclared(&self, before: Option<&User>, declared: DeclaredUser, is_rotating: bool) -> User {
+        let DeclaredUser { password_hash, roles } = declared;
+        let mut user =
+            User { password_hash, roles, password_at: self.revision, is_declared: true, previous: None };
+        match before {
+            Some(before) if before.password_hash == user.password_hash => {
+                user.previous = before.previous.clone().filter(|_| is_rotating);
+                let ends_rotation = before.previous.is_some() && !is_rotating;
+                // After a restore, or once authentication was disabled, logins with either password have the same revisions.
+                let logins_are_mixed = self.disabled_at >= before.password_at;
+                if !(ends_rotation && logins_are_mixed) {
+                    user.password_at = before.password_at;
+                }
+            }
+            Some(before) if is_rotating && user.password_hash.is_some() => {
+                let replaced = |hash| PreviousPassword { hash, set_at: before.password_at };
+                user.previous = before.password_hash.clone().map(replaced);
+            }
+            _ => {}
+        }
+        user
     }
 
     fn check_quotas(&self) -> Result<(), AccessError> {
@@ -391,7 +432,7 @@ impl fmt::Display for AccessChange {
                 write!(f, "set quota {name} for \"{}\"", quota.prefix.escape_ascii())
             }
             Self::DeleteQuota(name) => write!(f, "delete quota {name}"),
-            Self::Declare(declaration) => {
+            Self::Declare(declaration) | Self::DeclareRotating(declaration, _) => {
                 let Declaration { is_enabled, users, roles, quotas } = &**declaration;
                 let (users, roles, quotas) = (users.keys(), roles.keys(), quotas.keys());
                 write!(f, "declare users {users:?}, roles {roles:?} and quotas {quotas:?}")?;

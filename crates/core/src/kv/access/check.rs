@@ -110,7 +110,7 @@ impl View {
             Principal::User { name, login } => (name, *login),
         };
         let user = match (access.users.get(name), login) {
-            (Some(user), Some(login)) if login.revision < user.password_at.max(access.disabled_at) => {
+            (Some(user), Some(login)) if login.revision < user.logins_from().max(access.disabled_at) => {
                 return Err(AccessError::InvalidToken);
             }
             _ if access.has_logged_out(principal) => return Err(AccessError::InvalidToken),

@@ -34,6 +34,10 @@ pub fn without_logins(
     access.revision = first.max(access.revision.saturating_add(1));
     access.disabled_at = access.revision;
     access.logouts = Logouts::default();
+    if fences == OldFences::Lifted {
+        // Whether the new cluster is open is for its own declaration to say.
+        access.is_switch_declared &= access.is_enabled;
+    }
     let warning = access.follow.restore(fences);
     let index = old.map_or(LogIndex(1), AccessRecord::index);
     (AccessRecord::new(&access, index).expect("it has not grown"), warning)

@@ -14,6 +14,8 @@ use crate::types::{FeatureLevel, Revision};
 pub const ACCESS_LEVEL: FeatureLevel = FeatureLevel(3);
 /// From this level on, a checkpoint stores a change instead of the whole state, and one entry can revoke all empty leases.
 pub const DELTA_LEVEL: FeatureLevel = FeatureLevel(10);
+/// From this level on, a declared user can have two passwords while one replaces the other.
+pub const ROTATION_LEVEL: FeatureLevel = FeatureLevel(12);
 /// The name of the role that may do everything, and of the user that must hold it before authentication is enabled.
 pub const ROOT: &str = "root";
 
@@ -59,6 +61,16 @@ pub struct User {
     /// The revision at which the user was added or its password was set. Earlier logins are void.
     pub(in crate::kv) password_at: u64,
     pub(in crate::kv) is_declared: bool,
+    /// Only a declared user has one.
+    pub(in crate::kv) previous: Option<PreviousPassword>,
+}
+
+/// A password that was replaced, and stays valid with its logins until the rotation ends.
+#[derive(Clone, PartialEq, Eq)]
+pub(in crate::kv) struct PreviousPassword {
+    pub(in crate::kv) hash: Bytes,
+    /// The revision at which it was set.
+    pub(in crate::kv) set_at: u64,
 }
 
 /// Limits for the keys with one prefix.
@@ -97,6 +109,19 @@ impl Access {
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
+    }
+
+    /// Whether a declaration of this cluster has disabled authentication. A follower's declaration is its source's.
+    #[must_use]
+    pub fn is_declared_open(&self) -> bool {
+        self.is_switch_declared && !self.is_enabled && !self.follow.is_passive()
+    }
+
+    /// Returns the revision for a login with the [previous password](User::previous_hash) of `user`. It lies before the
+    /// present password was set, so the end of the rotation voids that login, and none with the new password.
+    #[must_use]
+    pub fn revision_of_previous(&self, user: &User) -> u64 {
+        user.password_at.saturating_sub(1).max(self.disabled_at)
     }
 
     /// etcd's auth revision. It starts at 1, and rises with each change of a user or role and when authentication is disabled.
@@ -148,6 +173,17 @@ impl User {
     #[must_use]
     pub fn password_hash(&self) -> Option<&Bytes> {
         self.password_hash.as_ref()
+    }
+
+    /// The hash of the password that is being replaced, and is still valid.
+    #[must_use]
+    pub fn previous_hash(&self) -> Option<&Bytes> {
+        self.previous.as_ref().map(|previous| &previous.hash)
+    }
+
+    /// Returns the revision before which logins are void.
+    pub(super) fn logins_from(&self) -> u64 {
+        self.previous.as_ref().map_or(self.password_at, |previous| previous.set_at)
     }
 
     /// The names of its roles.

@@ -25,6 +25,12 @@ pub struct TenantUsage<'a> {
 /// A tenant is near its quota from this share of either limit on.
 const NEAR_PERCENT: u128 = 90;
 
+/// Returns whether a tenant that has `used` so much is near this limit of its quota.
+#[must_use]
+pub fn nears_limit(used: u64, limit: Option<u64>) -> bool {
+    limit.is_some_and(|limit| u128::from(used) * 100 >= u128::from(limit) * NEAR_PERCENT)
+}
+
 /// What one tenant's keys take. The tree of these counts the tenants that are near their quotas.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::kv) struct TenantCount {
@@ -36,10 +42,12 @@ pub(in crate::kv) struct TenantCount {
 
 impl TenantCount {
     fn new(tenant: usize, quota: &TenantQuota, bytes: u64, keys: u64) -> Self {
-        let nears = |used: u64, limit: Option<u64>| {
-            limit.is_some_and(|limit| u128::from(used) * 100 >= u128::from(limit) * NEAR_PERCENT)
-        };
-        Self { tenant, bytes, keys, is_near: nears(bytes, quota.bytes_max) || nears(keys, quota.keys_max) }
+        Self {
+            tenant,
+            bytes,
+            keys,
+            is_near: nears_limit(bytes, quota.bytes_max) || nears_limit(keys, quota.keys_max),
+        }
     }
 }
 

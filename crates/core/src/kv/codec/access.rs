@@ -7,7 +7,7 @@
 //! | change | 1 kind, from 1 in the order of [`AccessChange`], then its fields |
 //! | declaration | optional 1 enabled; lists of text, optional hash and list of roles; of text and list of permissions; of text and quota |
 //! | state | 1 enabled, 1 declared, 8 revision, 8 revision when disabled; lists of users, roles, quotas, names of declared quotas, signers; a list of 8 alarm if it is not empty; the state of `follow.rs` if there is one; 4 mark and a list of 8 revision if there are empty rows; the list of `logouts.rs` if it is not empty |
-//! | user | text, optional hash, list of roles, 8 revision of the password, 1 declared |
+//! | user | text, optional hash, list of roles, 8 revision of the password, 1 kind: not declared (0), declared (1), or from level 12 declared with a previous password (2): hash, 8 revision |
 //! | role | text, list of permissions, 1 declared |
 //! | permission | 1 read (0), write (1) or both (2), keys |
 //! | quota | prefix, optional 8 bytes, optional 8 keys |
@@ -30,7 +30,7 @@ use super::{
 };
 use crate::kv::access::{
     Access, AccessChange, AccessError, ByName, Declaration, DeclaredUser, LoginId, LoginStamp, Named,
-    Permission, Principal, RaisedAlarms, Rights, SignerKey, TenantQuota, User,
+    Permission, PreviousPassword, Principal, RaisedAlarms, Rights, SignerKey, TenantQuota, User,
 };
 use crate::kv::digest::digest_outcome;
 use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
@@ -43,6 +43,8 @@ const ANONYMOUS: u8 = 0;
 const MEMBER: u8 = 1;
 const USER: u8 = 2;
 const USER_WITH_TOKEN: u8 = 3;
+/// In place of the flag that a [`User`] is declared.
+const DECLARED_WITH_PREVIOUS: u8 = 2;
 /// Longer than any idempotency key.
 const STATE_TAG: &[u8; IdempotencyKey::BYTES_MAX + 1] =
     b"kuberaft access control, version 1: users, roles, tenant quotas.\n";
@@ -114,6 +116,10 @@ pub(super) fn revokes_empty_leases(data: &[u8]) -> bool {
 
 pub(super) fn sets_memory_quota(data: &[u8]) -> bool {
     matches!(change_of(data), Some([18, ..]))
+}
+
+pub(super) fn rotates_passwords(data: &[u8]) -> bool {
+    matches!(change_of(data), Some([23, ..]))
 }
 
 /// Returns whether the entry names or ends a login.
@@ -241,7 +247,10 @@ impl Field for AccessDelta {
 impl AccessChange {
     /// Returns whether it is stored by itself. The others depend on the keys, or are as large as the state.
     pub(in crate::kv) fn is_delta(&self) -> bool {
-        !matches!(self, Self::Declare(_) | Self::Follow(_) | Self::FollowAbridged(_))
+        !matches!(
+            self,
+            Self::Declare(_) | Self::DeclareRotating(..) | Self::Follow(_) | Self::FollowAbridged(_)
+        )
     }
 }
 
@@ -340,7 +349,7 @@ fields!(Access {
     empty_rows,
     logouts
 });
-fields!(User { password_hash, roles, password_at, is_declared });
+fields!(PreviousPassword { hash, set_at });
 fields!(Permission { rights, keys });
 fields!(TenantQuota { prefix, bytes_max, keys_max });
 fields!(Declaration { is_enabled, users, roles, quotas });
@@ -370,7 +379,36 @@ variants!(AccessChange {
     20 => FollowAbridged(revision),
     21 => RevokeEmptyLeases(seconds),
     22 => LogOut(logout),
+    23 => DeclareRotating(declaration, rotating),
 });
+
+impl Field for User {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.password_hash.write(out);
+        self.roles.write(out);
+        self.password_at.write(out);
+        match &self.previous {
+            None => self.is_declared.write(out),
+            Some(previous) => {
+                out.put_u8(DECLARED_WITH_PREVIOUS);
+                previous.write(out);
+            }
+        }
+    }
+
+    fn read(rest: &mut Bytes) -> Decoded<Self> {
+        let password_hash = Field::read(rest)?;
+        let roles = Field::read(rest)?;
+        let password_at = Field::read(rest)?;
+        let (is_declared, previous) = if rest.first() == Some(&DECLARED_WITH_PREVIOUS) {
+            take::<1>(rest)?;
+            (true, Some(Field::read(rest)?))
+        } else {
+            (Field::read(rest)?, None)
+        };
+        Ok(Self { password_hash, roles, password_at, is_declared, previous })
+    }
+}
 
 impl Field for Principal {
     fn write(&self, out: &mut Vec<u8>) {

@@ -191,6 +191,7 @@ impl Command {
     pub fn feature_level(data: &[u8]) -> FeatureLevel {
         match data.first() {
             _ if access::has_login_id(data) => super::access::LOGOUT_LEVEL,
+            _ if access::rotates_passwords(data) => super::access::ROTATION_LEVEL,
             _ if bound_of(data).is_some() => BOUND_LEVEL,
             _ if compressed::is_compressed(data) => COMPRESSION_LEVEL,
             _ if access::revokes_empty_leases(data) => super::access::state::DELTA_LEVEL,

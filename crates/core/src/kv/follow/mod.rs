@@ -209,7 +209,8 @@ impl Access {
             // etcd does not record when a password was set.
             let same = self.users.get(name).filter(|own| own.password_hash == user.password_hash);
             let password_at = same.map_or(user.password_at, |own| own.password_at);
-            next.users.set(name, User { password_at, ..user.clone() });
+            // This cluster's feature level may be too low for a second password.
+            next.users.set(name, User { password_at, previous: None, ..user.clone() });
         }
         next
     }

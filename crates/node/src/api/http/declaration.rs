@@ -74,7 +74,7 @@ pub fn desired_access(given: &AccessDeclaration) -> Result<DesiredAccess, String
         add(&mut declaration.quotas, ("quota", &limits.name), declared)?;
     }
     let passwords = given.users.iter().filter_map(|user| Some((user.name.clone(), user.password.clone()?)));
-    Ok(DesiredAccess { declaration, passwords: passwords.collect() })
+    Ok(DesiredAccess { declaration, passwords: passwords.collect(), ..DesiredAccess::default() })
 }
 
 fn add<T>(

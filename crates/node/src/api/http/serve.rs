@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use axum::http::uri::Scheme;
 use axum::http::{HeaderValue, Request, Response, Version, header};
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
@@ -272,8 +271,7 @@ impl CheckedRoutes {
         connections: ConnectionSettings,
     ) -> Arc<Self> {
         let grpc = access.has_keys.then(|| Arc::new(GrpcRoutes::new(Arc::clone(service))));
-        let scheme = if access.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-        let gateway = grpc.clone().map(|grpc| Gateway::new(grpc, scheme));
+        let gateway = grpc.clone().map(Gateway::new);
         let http = HttpRoutes::new(Arc::clone(service), settings.scenarios.clone(), gateway);
         let refused = RouteMetrics::new(&NO_PATH.operation, &service.metrics);
         let gate = Gate::new(settings.allowed_hosts.clone(), access.tls.clone(), refused);
@@ -368,6 +366,7 @@ impl MemoryPort {
             caller: crate::service::Caller::new(address, false),
             address,
             common_name: None,
+            is_encrypted: false,
             account: self.0.service.access().open_account(),
         };
         Box::pin(async move {

@@ -44,6 +44,7 @@ pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
         health: Some(health),
         rollback,
         awaits_auth: service.access().awaits_auth(),
+        notes_exposed_clients: service.access().prepares_closing(),
     };
     Ok(json(&FullStatus { status, extras }))
 }

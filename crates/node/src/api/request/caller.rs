@@ -35,13 +35,21 @@ pub(in crate::api) struct ClientOrigin {
     pub(in crate::api) caller: Caller<'static>,
     pub(in crate::api) address: SocketAddr,
     pub(in crate::api) common_name: Option<Arc<str>>,
+    pub(in crate::api) is_encrypted: bool,
     pub(in crate::api) account: Arc<ConnectionAccount>,
 }
 
 impl ClientOrigin {
     pub(in crate::api) fn new(address: SocketAddr, wire: &Wire, account: Arc<ConnectionAccount>) -> Self {
         let common_name = wire.certificate().and_then(|shown| shown.common_name()).map(Arc::from);
-        Self { caller: Caller::new(address, wire.is_certified()), address, common_name, account }
+        let is_encrypted = matches!(wire, Wire::Tls(_));
+        Self {
+            caller: Caller::new(address, wire.is_certified()),
+            address,
+            common_name,
+            is_encrypted,
+            account,
+        }
     }
 }
 
@@ -59,6 +67,7 @@ pub(in crate::api) fn credentials<'a>(
         common_name: origin.and_then(|origin| origin.common_name.as_ref()),
         secret: SECRETS.iter().find_map(|name| headers.get(name)).map(presented),
         connection: origin.map(|origin| &origin.account),
+        is_encrypted: origin.is_some_and(|origin| origin.is_encrypted),
         is_for_stream: false,
     }
 }

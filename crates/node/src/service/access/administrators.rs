@@ -35,13 +35,18 @@ impl Caller<'_> {
 }
 
 impl AccessOps {
+    /// Returns whether the caller has shown a certificate at a port that admits nobody without one.
+    pub(super) fn is_certified(&self, caller: Caller<'_>) -> bool {
+        caller.is_certified && !self.auth.settings.is_certificate_optional
+    }
+
     /// Lets only administrators pass.
     ///
     /// # Errors
     /// `Forbidden`, or `Unauthenticated` if the caller has a token that is not an administrator's.
     pub(crate) fn require_administrator(&self, caller: Caller<'_>) -> Result<(), RequestError> {
         let is_open = self.local.settings.admin_access == AdminAccess::Network;
-        if is_open || caller.is_local || caller.is_certified {
+        if is_open || caller.is_local || self.is_certified(caller) {
             return Ok(());
         }
         let Some(token) = caller.token else {

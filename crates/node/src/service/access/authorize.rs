@@ -11,15 +11,17 @@ use tokio::time::{Instant, sleep};
 use super::AccessOps;
 use super::administrators::Caller;
 use super::login::{Credentials, Presented};
+use crate::client::internal::Exposure;
+use crate::credentials::SignedToken;
 use crate::driver::{RoleName, StoreGuard};
 use crate::kv::View;
-use crate::kv::access::{Need, Principal};
+use crate::kv::access::{AccessError, Need, Principal};
 use crate::ledger::Holder;
 use crate::membership::{AdminError, AdminReason};
 use crate::service::audit::{AuditLevel, Subject};
 use crate::service::explain::missing;
 use crate::service::permit::{AuditedCall, RouteNeed};
-use crate::service::{ErrorCode, Permit, RequestError};
+use crate::service::{ErrorCode, OpenTo, Permit, RequestError, RequestFailure};
 use crate::traffic::{RequestStage, RequestTrace};
 use crate::types::Consistency;
 
@@ -43,6 +45,7 @@ impl AccessOps {
         let (call, connection) = (self.audit.log.is_on().then(named), credentials.connection);
         let mut permit =
             Permit { address: credentials.address, call, trace: trace.clone(), ..Permit::default() };
+        permit.is_trusted = credentials.caller.is_local || self.is_certified(credentials.caller);
         if route == RouteNeed::Nothing {
             // A login claims the connection for its user.
             (permit.holder, permit.connection) =
@@ -74,6 +77,10 @@ impl AccessOps {
         if let Principal::User { name, .. } = &permit.principal {
             trace.set_user(name);
         }
+        let is_for_keys = matches!(route, RouteNeed::User | RouteNeed::Deferred);
+        if is_for_keys && self.prepares_closing() {
+            self.prepare_closing(&permit, &credentials, route)?;
+        }
         let checked = match route {
             RouteNeed::Nothing | RouteNeed::Open | RouteNeed::Deferred => Ok(()),
             RouteNeed::Optional => Box::pin(self.check_credentials(&permit, deadline)).await,
@@ -86,6 +93,36 @@ impl AccessOps {
         }
         self.audit.await_room(&permit, deadline).await?;
         checked.map_err(|refusal| self.refuse(&permit, refusal)).map(|()| permit)
+    }
+
+    /// Notes a client that would be locked out if authentication or TLS were required.
+    fn prepare_closing(
+        &self,
+        permit: &Permit,
+        credentials: &Credentials<'_>,
+        route: RouteNeed,
+    ) -> Result<(), RequestError> {
+        let is_open = permit.principal == Principal::Anonymous && !self.needs_credentials();
+        // A client that has logged in must do so again when its token expires. It would go on as an anonymous one otherwise.
+        if is_open
+            && route == RouteNeed::User
+            && matches!(credentials.secret, Some(Presented::Token(token)) if SignedToken::parse(token).is_some())
+            && let Some(failure) = permit.failure()
+            && failure.failure == RequestFailure::Denied(AccessError::InvalidToken)
+        {
+            return Err(failure.clone());
+        }
+        if let Some((address, connection)) = credentials.address.zip(credentials.connection) {
+            if is_open {
+                self.auth.exposed.note(Exposure::Anonymous, address.ip(), connection);
+            }
+            let is_served = is_open || permit.principal != Principal::Anonymous;
+            // `kubectl exec` and `--kube` come over loopback, and switch to TLS by themselves.
+            if is_served && !credentials.is_encrypted && !credentials.caller.is_local {
+                self.auth.exposed.note(Exposure::Unencrypted, address.ip(), connection);
+            }
+        }
+        Ok(())
     }
 
     /// Records a refusal, and returns it.
@@ -172,8 +209,9 @@ impl AccessOps {
         permit: &Permit,
         need: Need<'_>,
     ) -> Result<(), RequestError> {
-        let is_required = self.is_required() && !(permit.may_set_up && matches!(need, Need::Root));
-        let judged = permit.judge(view, is_required, |principal| view.authorize(principal, need));
+        let open_to =
+            if permit.may_set_up && matches!(need, Need::Root) { OpenTo::Everyone } else { self.open_to() };
+        let judged = permit.judge(view, open_to, |principal| view.authorize(principal, need));
         judged.map_err(|refusal| refusal.naming_permission(|| missing(view, &permit.principal, need)))
     }
 

@@ -9,8 +9,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::AccessOps;
 use super::administrators::Caller;
-use crate::credentials::{AccountRefusal, Busy, Jws, Login, SignedToken, TokenKind, unix_seconds};
-use crate::kv::access::{AccessChange, AccessError, LOGOUT_LEVEL, LoginId, LoginStamp, Principal, User};
+use crate::credentials::{
+    AccountRefusal, Busy, Jws, Login, PasswordMatch, SignedToken, TokenKind, unix_seconds,
+};
+use crate::kv::access::{
+    AccessChange, AccessError, LOGOUT_LEVEL, LoginId, LoginStamp, Principal, ROOT, User,
+};
 use crate::kv::internal::{is_ahead_of_restored, user_named};
 use crate::ledger::{ConnectionAccount, Holder, Resource};
 use crate::service::audit::{AuditLevel, Subject};
@@ -31,6 +35,7 @@ pub(crate) struct Credentials<'a> {
     pub(crate) common_name: Option<&'a Arc<str>>,
     pub(crate) secret: Option<Presented<'a>>,
     pub(crate) connection: Option<&'a Arc<ConnectionAccount>>,
+    pub(crate) is_encrypted: bool,
     /// The call brings further requests, each of which needs a valid token.
     pub(crate) is_for_stream: bool,
 }
@@ -59,10 +64,9 @@ impl AccessOps {
     ) -> Identified {
         let token = match &credentials.secret {
             None => {
-                let certified = |name: &Arc<str>| Principal::User { name: Arc::clone(name), login: None };
-                let certified =
-                    credentials.common_name.map(|name| (certified(name), AuthMethod::Certificate));
-                return Ok(certified.unwrap_or_default());
+                return credentials
+                    .common_name
+                    .map_or_else(|| Ok(Default::default()), |name| self.certified(name));
             }
             Some(Presented::Malformed(why)) => return Err(invalid_token(why)),
             Some(Presented::Password(name, password)) => {
@@ -71,6 +75,23 @@ impl AccessOps {
             Some(Presented::Token(token)) => token,
         };
         self.authenticate_token(permit, token, deadline).await
+    }
+
+    /// Returns the user that a certificate names.
+    ///
+    /// Where certificates are optional, the operator has not said that their CA may vouch for everybody: other workloads may get
+    /// theirs from the same issuer, with any name. So one counts only for a user that was added for it.
+    fn certified(&self, name: &Arc<str>) -> Identified {
+        if self.auth.settings.is_certificate_optional {
+            let view = self.local.handle()?.access();
+            let has_password =
+                user_named(view.access(), name).is_some_and(|user| user.password_hash().is_some());
+            if has_password || **name == *ROOT || name.starts_with("system:serviceaccount:") {
+                let why = "while client certificates are optional, none stands for root, a service account or a user with a password";
+                return Err(RequestError::refused(AccessError::NoCredentials, why));
+            }
+        }
+        Ok((Principal::User { name: Arc::clone(name), login: None }, AuthMethod::Certificate))
     }
 
     /// Fails if the token with which a stream was opened has expired since.
@@ -223,26 +244,27 @@ impl AccessOps {
         deadline: Instant,
     ) -> Result<u64, RequestError> {
         let view = self.local.handle()?.access();
-        if !view.access().is_enabled() {
+        let access = view.access();
+        let user = user_named(access, name);
+        let hash = user.map(User::password_hash);
+        // The watches and sessions of a client that is known by then outlast the closing of the cluster.
+        let is_verified_early = self.prepares_closing() && hash.flatten().is_some();
+        if !access.is_enabled() && !is_verified_early {
             return Err(AccessError::NotEnabled.into());
         }
-        let hash = user_named(view.access(), name).map(User::password_hash);
         let mut attempt = self.audit.begin_attempt(permit, hash.and(Some(name)));
         let checking = async {
             let hash = hash.map(|hash| hash.ok_or(AccessError::NoPassword)).transpose()?;
-            match self
-                .auth
-                .passwords
-                .verify(
-                    (permit.network(), self.meters.payer(permit)),
-                    (password, hash),
-                    &attempt.has_missed,
-                    deadline,
-                )
-                .await
-            {
-                Ok(true) => Ok(()),
-                Ok(false) => Err(AccessError::WrongPassword.into()),
+            let hashes = (hash, user.and_then(User::previous_hash));
+            let client = (permit.network(), self.meters.payer(permit));
+            match self.auth.passwords.find(client, password, hashes, &attempt.has_missed, deadline).await {
+                Ok(Some(PasswordMatch::Current)) => Ok(access.revision()),
+                Ok(Some(PasswordMatch::Previous)) => {
+                    Ok(user.map_or(0, |user| access.revision_of_previous(user)))
+                }
+                // An open cluster serves a client whatever its credentials are.
+                Ok(None) if !access.is_enabled() => Err(AccessError::NotEnabled.into()),
+                Ok(None) => Err(AccessError::WrongPassword.into()),
                 Err(Busy) => {
                     self.local.budget(Resource::PasswordChecks).count_refusal();
                     let from = Holder::Address(permit.network());
@@ -254,7 +276,8 @@ impl AccessOps {
             }
         };
         let checked = checking.await;
-        attempt.result.insert(checked).clone().map(|()| view.access().revision())
+        attempt.result = Some(checked.clone().map(drop));
+        checked
     }
 
     /// Verifies a password, and returns a token for its user.

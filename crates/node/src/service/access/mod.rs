@@ -2,6 +2,7 @@
 
 pub(super) mod administrators;
 mod authorize;
+mod exposure;
 pub(super) mod login;
 mod logout;
 
@@ -11,12 +12,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::administrators::VerifyToken;
+use self::exposure::ExposedClients;
 use super::audit::AuditOps;
 use super::follow::FollowOps;
 use super::local::LocalReplica;
 use super::meters::MeterOps;
 use super::proposals::ProposalOps;
-use super::{Permit, RequestError};
+use super::{OpenTo, Permit, RequestError};
+use crate::client::internal::ExposedClient;
 use crate::credentials::{JwtSettings, Passwords, ServiceAccounts, TokenSigner, VerifiedTokens};
 use crate::kv::View;
 use crate::kv::access::{AccessError, Need, Principal};
@@ -26,8 +29,10 @@ use crate::ledger::{ConnectionAccount, Holder, Ledger, Resource};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuthSettings {
-    /// Serve no key while authentication is disabled. Default false.
-    pub is_required: bool,
+    /// Who gets keys while authentication is disabled. Default: everyone.
+    pub open_to: OpenTo,
+    /// Clients may leave out their certificates, so one proves less: its CA may also sign for other services. Default false.
+    pub is_certificate_optional: bool,
     /// This node's own configuration holds the declaration, so the API takes none. Default false.
     pub has_own_declaration: bool,
     /// How long a password's token is valid after its last use. Default five minutes.
@@ -41,7 +46,14 @@ pub struct AuthSettings {
 impl Default for AuthSettings {
     fn default() -> Self {
         let token_ttl = Duration::from_mins(5);
-        Self { is_required: false, has_own_declaration: false, token_ttl, jwt: None, bcrypt_cost: 10 }
+        Self {
+            open_to: OpenTo::Everyone,
+            is_certificate_optional: false,
+            has_own_declaration: false,
+            token_ttl,
+            jwt: None,
+            bcrypt_cost: 10,
+        }
     }
 }
 
@@ -52,6 +64,7 @@ pub(super) struct Authenticator {
     /// Held while the signer's key is proposed.
     registering: tokio::sync::Mutex<()>,
     tokens: VerifiedTokens,
+    exposed: ExposedClients,
     pub(super) service_accounts: OnceLock<Arc<ServiceAccounts>>,
     pub(super) members_token: RwLock<Option<VerifyToken>>,
 }
@@ -72,6 +85,7 @@ impl Authenticator {
             signer: TokenSigner::from_seed(&for_tokens),
             registering: tokio::sync::Mutex::default(),
             tokens: VerifiedTokens::default(),
+            exposed: ExposedClients::default(),
             service_accounts: OnceLock::new(),
             members_token: RwLock::default(),
             settings,
@@ -95,13 +109,33 @@ pub(crate) struct AccessOps {
 }
 
 impl AccessOps {
-    /// Whether keys are refused while authentication is disabled.
+    pub(super) fn open_to(&self) -> OpenTo {
+        self.auth.settings.open_to
+    }
+
+    /// Whether all clients are refused while authentication is disabled.
     pub(super) fn is_required(&self) -> bool {
-        self.auth.settings.is_required
+        match self.local.handle() {
+            Ok(replica) if self.open_to() == OpenTo::AsDeclared => {
+                self.open_to().admits_nobody(&replica.access())
+            }
+            _ => matches!(self.open_to(), OpenTo::AsDeclared | OpenTo::Nobody),
+        }
     }
 
     fn needs_credentials(&self) -> bool {
-        self.auth.settings.is_required || self.local.is_auth_enabled()
+        self.local.is_auth_enabled() || self.is_required()
+    }
+
+    /// Whether this node belongs to a release, which is meant to be closed without a failed request. Such a node verifies
+    /// passwords while it is open, and notes the clients that would be locked out.
+    pub(crate) fn prepares_closing(&self) -> bool {
+        self.auth.settings.has_own_declaration
+    }
+
+    /// Returns the recent clients of this member that were anonymous or unencrypted.
+    pub(super) fn exposed_clients(&self) -> Vec<ExposedClient> {
+        self.auth.exposed.report(Instant::now(), self.local.is_auth_enabled())
     }
 
     pub(crate) fn open_account(&self) -> Arc<ConnectionAccount> {
@@ -119,7 +153,7 @@ impl AccessOps {
                 let is_root = view.authorize(principal, Need::Root).is_ok();
                 if is_root { Holder::Administrator(Arc::clone(name)) } else { Holder::User(Arc::clone(name)) }
             }
-            (_, None) if !self.auth.settings.is_required => {
+            (_, None) if !self.is_required() => {
                 connection.map_or_else(Holder::default, |connection| Holder::Connection(connection.id()))
             }
             _ => Holder::Strangers,
@@ -134,7 +168,7 @@ impl AccessOps {
     pub(crate) fn awaits_auth(&self) -> bool {
         let is_own =
             self.local.handle().is_ok_and(|replica| !replica.access().access().follow().is_passive());
-        self.auth.settings.is_required && is_own && !self.local.is_auth_enabled()
+        self.is_required() && is_own && !self.local.is_auth_enabled()
     }
 
     /// Returns a test of whether `permit` may learn that a lease is a certain user's.

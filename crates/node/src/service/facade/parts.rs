@@ -141,6 +141,7 @@ impl Parts {
         let top = Arc::new(TopOps {
             local: local.clone(),
             meters: meters.clone(),
+            access: access.clone(),
             watches: watches.clone(),
             members: members.clone(),
             traffic_reader: Arc::default(),

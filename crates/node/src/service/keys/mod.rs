@@ -216,8 +216,7 @@ impl KeyOps {
     /// Keeps a write out of the log that apply would refuse. Only apply knows the keys of leases.
     fn judge_submission(&self, permit: &Permit, submission: &Submission) -> Result<(), RequestError> {
         let view = self.local.handle()?.access();
-        let judged =
-            permit.judge(&view, self.access.is_required(), |_| view.authorize_submission(submission));
+        let judged = permit.judge(&view, self.access.open_to(), |_| view.authorize_submission(submission));
         judged.map_err(|refusal| {
             refusal.naming_permission(|| missing_for(&view, &permit.principal, submission))
         })

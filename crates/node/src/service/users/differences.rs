@@ -13,7 +13,10 @@ pub(super) fn differences(before: &Access, after: &Access) -> Vec<String> {
 
 /// For the audit log: what `change` makes of each object, unless the change's own text says that.
 pub(super) fn effects(before: &Access, change: &AccessChange) -> Vec<String> {
-    let is_summary = matches!(change, AccessChange::Declare(_) | AccessChange::SetQuota(..));
+    let is_summary = matches!(
+        change,
+        AccessChange::Declare(_) | AccessChange::DeclareRotating(..) | AccessChange::SetQuota(..)
+    );
     let Some(Ok(after)) = is_summary.then(|| before.changed(change)) else { return Vec::new() };
     let differences = match change {
         AccessChange::SetQuota(..) => compare("quota", before.quotas(), after.quotas(), describe_quota),

@@ -2,7 +2,7 @@
 
 mod differences;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::proposals::ProposalOps;
 use super::{ErrorCode, Permit, RequestError};
 use crate::credentials::is_bcrypt;
 use crate::kv::access::{
-    AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
+    Access, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
 };
 use crate::kv::internal::user_named;
 use crate::kv::{Keys, View};
@@ -33,6 +33,8 @@ pub struct DesiredAccess {
     pub(crate) declaration: Declaration,
     /// By user.
     pub(crate) passwords: BTreeMap<String, Password>,
+    /// The users whose replaced password stays valid.
+    pub rotating: BTreeSet<String>,
 }
 
 impl DesiredAccess {
@@ -40,6 +42,30 @@ impl DesiredAccess {
     pub fn keep_password(&mut self, name: &str, current: &User) {
         if let Some(user) = self.declaration.users.get_mut(name) {
             user.password_hash = current.password_hash().cloned();
+        }
+    }
+
+    /// Adds all that `access` has as declared, but the roles whose names begin with `owned`, and the users and quotas that come with them.
+    pub fn keep_declared(&mut self, access: &Access, owned: &str) {
+        let Declaration { users, roles, quotas, .. } = &mut self.declaration;
+        for (name, role) in
+            access.roles().iter().filter(|(name, role)| role.is_declared() && !name.starts_with(owned))
+        {
+            roles.insert(name.clone(), role.permissions().to_vec());
+        }
+        for (name, user) in access.users().iter().filter(|(_, user)| user.is_declared()) {
+            let kept: BTreeSet<_> =
+                user.roles().iter().filter(|role| !role.starts_with(owned)).cloned().collect();
+            if !kept.is_empty() || user.roles().is_empty() {
+                let declared = users.entry(name.clone()).or_default();
+                declared.roles.extend(kept);
+                declared.password_hash = user.password_hash().cloned();
+            }
+        }
+        for (name, quota) in access.quotas().iter().filter(|(name, _)| access.is_quota_declared(name)) {
+            if !access.roles().contains_key(&format!("{owned}{name}")) {
+                quotas.entry(name.clone()).or_insert_with(|| quota.clone());
+            }
         }
     }
 }
@@ -189,7 +215,7 @@ impl UserOps {
     async fn reconcile(
         &self,
         permit: &Permit,
-        DesiredAccess { declaration, passwords }: &DesiredAccess,
+        DesiredAccess { declaration, passwords, rotating }: &DesiredAccess,
         is_dry_run: bool,
     ) -> Result<Vec<String>, RequestError> {
         let hashing = TIME_PER_PASSWORD.saturating_mul(u32::try_from(passwords.len()).unwrap_or(u32::MAX));
@@ -211,7 +237,11 @@ impl UserOps {
             user.password_hash =
                 if is_same { known.cloned() } else { Some(self.hash_password(password, deadline).await?) };
         }
-        let change = AccessChange::Declare(Box::new(declaration));
+        let change = if rotating.is_empty() {
+            AccessChange::Declare(Box::new(declaration))
+        } else {
+            AccessChange::DeclareRotating(Box::new(declaration), rotating.clone())
+        };
         let next = view.access().changed(&change)?;
         if next.is_enabled()
             && !next.users().values().any(User::is_root)

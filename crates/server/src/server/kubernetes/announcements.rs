@@ -129,6 +129,7 @@ pub(super) fn end(error: &ServerError) -> Option<Announcement> {
             ServerError::Latch { .. } | ServerError::OtherCluster { .. } => "OtherCluster",
             _ => "IdentityRefused",
         },
+        _ if matches!(error, ServerError::AccessUndecided) => "AccessUndecided",
         // Rights of a volume, most likely; the message says whose it is.
         _ if matches!(error, ServerError::Storage(StorageError::Unusable { .. })) => "VolumeUnusable",
         _ => return None,

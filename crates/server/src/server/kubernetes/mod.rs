@@ -2,6 +2,8 @@
 
 mod announcements;
 mod declaration;
+mod held_secrets;
+mod openness;
 mod peer_secret;
 
 use std::collections::BTreeMap;
@@ -10,9 +12,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use kuberaft_core::internal::{PodFate, surplus_pods};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 use super::ServerError;
+use super::listening::Listening;
 use crate::config::NodeSettings;
 use crate::driver::{Handle, NewMember};
 use crate::k8s::{Announcement, Announcer, Controller, Kube, PodAddresses, PodSettings, Publisher};
@@ -21,7 +24,7 @@ use crate::membership::{
     AdminError, AdminFuture, AdminReason, InitialCluster, InitialMember, JoinOrigin, Permission, PodCheck,
     Workload,
 };
-use crate::service::Service;
+use crate::service::OpenTo;
 use crate::storage::Place;
 use crate::supervision::{Spawned, Tasks};
 use crate::transport::{Surroundings, SurroundingsFuture};
@@ -29,6 +32,8 @@ use crate::types::ClusterId;
 
 pub(super) use announcements::announce_finding;
 use announcements::{follow, waits};
+use declaration::Declarer;
+pub(super) use held_secrets::HeldSecrets;
 pub use peer_secret::kept_secret;
 pub(super) use peer_secret::{PodSecret, write as write_private};
 
@@ -37,21 +42,36 @@ pub(super) struct Kubernetes {
     kube: Kube,
     addresses: PodAddresses,
     announcer: Announcer,
+    secrets: Option<Arc<HeldSecrets>>,
     tasks: Vec<Spawned>,
     watched: Tasks,
 }
 
 impl Kubernetes {
     /// Begins to follow the peers' addresses. Whether the API server answers is not waited for.
-    pub(super) async fn connect(settings: &PodSettings, watched: &Tasks) -> Result<Self, ServerError> {
+    pub(super) async fn connect(
+        settings: &PodSettings,
+        secrets: Option<Arc<HeldSecrets>>,
+        watched: &Tasks,
+    ) -> Result<Self, ServerError> {
         let kube = Kube::connect(settings.clone()).await?;
         let addresses = PodAddresses::new(settings.clone());
         let (announcer, publishing) = Announcer::new(&kube);
-        let tasks = vec![
+        let mut tasks = vec![
             watched.spawn("pods' addresses", addresses.clone().follow(kube.clone())),
             watched.spawn("events", publishing),
         ];
-        Ok(Self { kube, addresses, announcer, tasks, watched: watched.clone() })
+        if let Some(secrets) = &secrets {
+            tasks.push(watched.spawn("the release's secrets", Arc::clone(secrets).follow(kube.clone())));
+        }
+        Ok(Self { kube, addresses, announcer, secrets, tasks, watched: watched.clone() })
+    }
+
+    /// As [`HeldSecrets::await_any`], if the release generates secrets.
+    pub(super) async fn await_secrets(&self, waits: impl Fn(String)) {
+        if let Some(secrets) = &self.secrets {
+            secrets.await_any(&self.kube, waits).await;
+        }
     }
 
     /// As [`Kube::peer_secret`].
@@ -80,18 +100,34 @@ impl Kubernetes {
     }
 
     pub(super) fn stateful_set(&self) -> StatefulSet {
-        StatefulSet { kube: self.kube.clone(), addresses: self.addresses.clone() }
+        StatefulSet {
+            kube: self.kube.clone(),
+            addresses: self.addresses.clone(),
+            notes_new_cluster: self.secrets.is_some(),
+        }
     }
 
     /// Begins the leader's work, which continues until this is dropped.
-    pub(super) fn control(&mut self, handle: &Handle, service: &Arc<Service>, declared_in: Option<String>) {
+    pub(super) fn control(&mut self, handle: &Handle, node: &Listening, refuse: mpsc::Sender<ServerError>) {
+        let Listening { config, service, .. } = node;
         let wake = Arc::new(Notify::new());
         let announcer = self.announcer.clone();
-        if let Some(name) = declared_in {
-            let (kube, service) = (self.kube.clone(), Arc::clone(service));
-            let declaring =
-                declaration::keep_declared(kube, name, handle.clone(), service, announcer.clone());
-            self.tasks.push(self.watched.spawn("declared access", declaring));
+        if let Some(name) = &config.access.config_map {
+            let is_closed_by_default = config.access.auth.open_to == OpenTo::AsDeclared;
+            if is_closed_by_default {
+                let guarding =
+                    openness::refuse_if_undecided(self.kube.clone(), name.clone(), handle.clone(), refuse);
+                self.tasks.push(self.watched.spawn("the choice of access", guarding));
+            }
+            let declarer = Declarer {
+                kube: self.kube.clone(),
+                config_map: name.clone(),
+                replica: handle.clone(),
+                service: Arc::clone(service),
+                secrets: self.secrets.clone(),
+                is_closed_by_default,
+            };
+            self.tasks.push(self.watched.spawn("declared access", declarer.run(announcer.clone())));
         }
         let controller = Controller::new(self.kube.clone(), Arc::clone(service), announcer.clone());
         let following = follow(handle.clone(), Arc::clone(&wake), announcer);
@@ -131,6 +167,7 @@ pub(super) async fn publish(config: &NodeSettings, reason: &'static str, note: S
 pub(super) struct StatefulSet {
     kube: Kube,
     addresses: PodAddresses,
+    notes_new_cluster: bool,
 }
 
 /// The wanted pods, as far as they may become members. This pod is among them, or else says why not.
@@ -274,6 +311,10 @@ impl Surroundings for StatefulSet {
             };
             if (permission, latch) == (Permission::Intend, Latch::Empty) {
                 self.check_claims().await?;
+                if self.notes_new_cluster {
+                    let noted = self.kube.latch_map().note_new_cluster().await;
+                    noted.map_err(|error| format!("cannot write ConfigMap {}: {error}", settings.latch))?;
+                }
             }
             // Only for people, who may look for the volumes of the cluster that the latch names.
             let workload = match (permission, latch) {
@@ -285,7 +326,17 @@ impl Surroundings for StatefulSet {
             };
             let claims =
                 workload.flatten().map(|workload| workload.claims(&member_pods(settings, &workload)));
-            latch::permits(latch, permission, &settings.latch, &claims.unwrap_or_default())
+            let is_lost = permission == Permission::Intend && matches!(latch, Latch::Filled(_));
+            latch::permits(latch, permission, &settings.latch, &claims.unwrap_or_default()).map_err(|why| {
+                if is_lost {
+                    format!(
+                        "{why}. If all of its volumes are lost, {}",
+                        self.kube.latch_claims().how_to_restore()
+                    )
+                } else {
+                    why
+                }
+            })
         })
     }
 

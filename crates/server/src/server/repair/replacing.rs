@@ -39,7 +39,7 @@ pub(super) async fn run(
 ) -> Result<Option<String>, ServerError> {
     let config = &node.config;
     let kubernetes = match &config.kubernetes {
-        Some(settings) => Some(Kubernetes::connect(settings, &node.tasks).await?),
+        Some(settings) => Some(Kubernetes::connect(settings, node.tls.release.clone(), &node.tasks).await?),
         None => None,
     };
     let waits = |why| node.service.set_waiting(Some(why));

@@ -32,6 +32,7 @@ use super::status::{DETAIL, after_write};
 use super::unary::decode;
 use super::{Call, GrpcRoutes, MethodRoute, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX, keys};
 use crate::api::request::body::{FREE_BYTES, Framing, held, receive};
+use crate::api::request::caller::ClientOrigin;
 use crate::api::request::operation::{Operation, RequestKind};
 use crate::api::request::record::trace_of;
 use crate::input;
@@ -55,8 +56,6 @@ pub(in crate::api) struct Gateway {
     grpc: Arc<GrpcRoutes>,
     /// By their paths below `/v3/`.
     calls: Arc<BTreeMap<&'static str, (MethodRoute, MethodDescriptor)>>,
-    /// Of the clients' URLs.
-    scheme: Scheme,
 }
 
 /// The result of the check that comes before the body is read.
@@ -68,12 +67,12 @@ struct Authorized {
 }
 
 impl Gateway {
-    pub(in crate::api) fn new(grpc: Arc<GrpcRoutes>, scheme: Scheme) -> Self {
+    pub(in crate::api) fn new(grpc: Arc<GrpcRoutes>) -> Self {
         let described = super::descriptors();
         let paths =
             METHODS.iter().flat_map(|row| row.json_paths.iter().map(|path| (*path, row.operation.name)));
         let calls = paths.map(|(path, name)| (path, (grpc.find(name), described[name].clone()))).collect();
-        Self { service: Arc::clone(&grpc.service), grpc, calls: Arc::new(calls), scheme }
+        Self { service: Arc::clone(&grpc.service), grpc, calls: Arc::new(calls) }
     }
 
     fn find(&self, path: &str) -> Option<&(MethodRoute, MethodDescriptor)> {
@@ -170,8 +169,10 @@ impl Gateway {
     async fn authorize(&self, route: &MethodRoute, parts: &mut Parts) -> Authorized {
         let operation = route.operation();
         let authority = parts.uri.authority().cloned().unwrap_or_else(|| Authority::from_static("localhost"));
-        let target =
-            Uri::builder().scheme(self.scheme.clone()).authority(authority).path_and_query(operation.name);
+        // A port may serve both, and `MemberList` gives each client URLs of its own kind.
+        let is_encrypted = parts.extensions.get::<ClientOrigin>().is_some_and(|origin| origin.is_encrypted);
+        let scheme = if is_encrypted { Scheme::HTTPS } else { Scheme::HTTP };
+        let target = Uri::builder().scheme(scheme).authority(authority).path_and_query(operation.name);
         parts.uri = target.build().expect("the names of methods are ASCII");
         let trace = trace_of(parts, operation, None);
         let arrived = Instant::now();

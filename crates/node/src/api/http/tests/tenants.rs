@@ -156,7 +156,9 @@ async fn a_guess_is_audited_although_its_client_leaves() {
 
 #[tokio::test]
 async fn required_authentication_can_be_enabled_from_the_members_own_machine_only() {
-    let server = TestServer::start_guarded(|auth| auth.is_required = true, AuditLog::default()).await;
+    let server =
+        TestServer::start_guarded(|auth| auth.open_to = crate::service::OpenTo::Nobody, AuditLog::default())
+            .await;
     let body = serde_json::to_vec(&declaration(&["root"])).unwrap();
     assert!(server.get("/v1/kv/k").await.problem(503).1.contains("--peer-secret-file"));
     assert_eq!(server.call("PUT", "/v1/auth/declared", &[JSON, "Via: proxy"], &body).await.status, 403);

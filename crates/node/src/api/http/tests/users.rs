@@ -233,7 +233,9 @@ async fn a_tenant_sees_only_its_own_user_roles_and_quota() {
 
 #[tokio::test]
 async fn a_node_that_requires_authentication_serves_no_key_before_it_is_enabled() {
-    let server = TestServer::start_guarded(|auth| auth.is_required = true, AuditLog::default()).await;
+    let server =
+        TestServer::start_guarded(|auth| auth.open_to = crate::service::OpenTo::Nobody, AuditLog::default())
+            .await;
     for (method, target) in
         [("GET", "/v1/kv/k"), ("PUT", "/v1/kv/k"), ("GET", "/v1/watch"), ("GET", "/v1/snapshot")]
     {

@@ -1,5 +1,7 @@
 //! `kuberaft status`: asks every endpoint what it knows of itself.
 
+mod names;
+
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
@@ -12,10 +14,11 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use self::names::Names;
 use super::client::{ClientFlags, block_on, unless_interrupted, with_likely_cause};
 use super::outcome::Outcome;
 use super::output::{Layout, Output};
-use super::{CliError, print, terminal};
+use super::{CliError, forwarding, print, release_access, terminal};
 use crate::client::internal::{QuotaUsage, StatusExtras, full_status};
 use crate::client::{Client, ClientError, Endpoint, StatusReport};
 use crate::config::Span;
@@ -60,6 +63,9 @@ struct EndpointStatus {
     status: Option<StatusReport>,
     #[serde(flatten)]
     extras: StatusExtras,
+    /// Of the whole cluster, and only in the first answer of a ready node.
+    #[serde(flatten)]
+    names: Names,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
@@ -74,13 +80,19 @@ pub(super) fn run(args: &StatusFlags) -> Result<(), CliError> {
         },
     };
     let several = several_clusters(&answers);
+    let ready = answers.iter().position(|answer| answer.status.as_ref().is_some_and(|status| status.healthy));
+    if let Some(answer) = ready.filter(|_| several.is_none()).map(|at| &mut answers[at]) {
+        answer.names = block_on(async { Ok(Names::ask(&args.client, &answer.extras).await) })?;
+    }
     let printed = match args.output.layout() {
         Layout::Table => {
             if args.client.endpoints.are_default() {
                 drop_vacant(&mut answers);
             }
             // Each of these speaks for one cluster, and would pass for a verdict on all the nodes.
-            let of_cluster = [summary(&answers), rollback(&answers), health(&answers, args.advice)];
+            let names = answers.iter().map(|answer| answer.names.to_string()).collect();
+            let of_cluster =
+                [summary(&answers), rollback(&answers), health(&answers, args.advice), Some(names)];
             let of_cluster: String = of_cluster.into_iter().flatten().filter(|_| several.is_none()).collect();
             print::text(&(table(&answers) + &of_cluster))
         }
@@ -167,6 +179,11 @@ async fn look(args: &StatusFlags, rollout: Option<&StatefulSetRollout>) -> Resul
             Err(error) => return Ok(Look::Missing(error.to_string())),
         }
     }
+    // The chart's hook starts before the members have made their CA, so it cannot mount that.
+    if let Some(name) = args.statefulset.as_ref().filter(|_| args.client.endpoints.lacks_ca()) {
+        let (admin, name) = forwarding::find(name).await?;
+        args.client.endpoints.assume(release_access::read(&admin, &name).await);
+    }
     let answers = ask_all(args).await?;
     // Only a release enables authentication by itself. Elsewhere, a script waits in order to do that next.
     let missing = answers.iter().find_map(|answer| unready(answer).or_else(|| rollout.and(closed(answer))));
@@ -221,6 +238,7 @@ async fn ask_all(args: &StatusFlags) -> Result<Vec<EndpointStatus>, CliError> {
                 endpoint: member.name.clone(),
                 status: None,
                 extras: StatusExtras::default(),
+                names: Names::default(),
                 error: Some(format!("{asked} does not know its client address")),
             }),
         }
@@ -258,7 +276,7 @@ async fn ask_each(args: &StatusFlags, endpoints: Vec<Endpoint>) -> Result<Vec<En
                 (None, StatusExtras::default(), Some(why))
             }
         };
-        EndpointStatus { endpoint: endpoint.to_string(), status, extras, error }
+        EndpointStatus { endpoint: endpoint.to_string(), status, extras, names: Names::default(), error }
     });
     Ok(answers.collect())
 }
@@ -441,6 +459,7 @@ mod tests {
             endpoint: "a:1".to_owned(),
             status,
             extras: StatusExtras::default(),
+            names: Names::default(),
             error: error.map(str::to_owned),
         };
         assert_eq!(unready(&answer(Some(report("one")), None)).unwrap(), "a:1: no leader");
@@ -450,7 +469,13 @@ mod tests {
     }
 
     fn answered(endpoint: &str, status: Option<StatusReport>) -> EndpointStatus {
-        EndpointStatus { endpoint: endpoint.to_owned(), status, extras: StatusExtras::default(), error: None }
+        EndpointStatus {
+            endpoint: endpoint.to_owned(),
+            status,
+            extras: StatusExtras::default(),
+            names: Names::default(),
+            error: None,
+        }
     }
 
     #[test]
@@ -503,6 +528,7 @@ mod tests {
             endpoint: endpoint.to_owned(),
             status: Some(StatusReport { cluster_id: cluster.map(ClusterId), ..report("one") }),
             extras: StatusExtras::default(),
+            names: Names::default(),
             error: None,
         };
         assert_eq!(
@@ -522,6 +548,7 @@ mod tests {
             endpoint: endpoint.to_owned(),
             status,
             extras: StatusExtras::default(),
+            names: Names::default(),
             error: error.map(str::to_owned),
         };
         console::set_colors_enabled(false);

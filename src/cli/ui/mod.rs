@@ -1,9 +1,13 @@
 //! `kuberaft ui`: where the page is, and a way to it from outside of Kubernetes.
 
-use clap::Args;
+mod relay;
 
+use clap::Args;
+use tokio::net::TcpListener;
+
+use self::relay::Relay;
 use super::client::{ClientFlags, block_on, unless_interrupted, warn_of_silence};
-use super::forwarding::{Ports, forward};
+use super::forwarding::Ports;
 use super::{CliError, browser, print};
 use crate::client::Client;
 
@@ -28,13 +32,21 @@ pub(super) fn optional_name(command: clap::Command) -> clap::Command {
 /// Prints the page's address; with `--kube` it leads there until the command is ended.
 pub(super) fn run(args: &UiFlags) -> Result<(), CliError> {
     let Some(name) = args.client.endpoints.kube() else { return block_on(local(&args.client)) };
-    let forwarded = forward(name, Ports::One(args.port))?;
-    let scheme = if forwarded.is_tls { "https" } else { "http" };
-    let url = format!("{scheme}://{}/ui", forwarded.addresses[0]);
-    print::text(&format!("{url}\n"))?;
-    note!("forwarding to StatefulSet {}; press Ctrl-C to stop", forwarded.stateful_set);
-    browser::offer(url);
-    block_on(unless_interrupted(std::future::pending()))
+    let endpoints = &args.client.endpoints;
+    let forwarded = endpoints.forward(name, Ports::One)?;
+    let relay = Relay::new(forwarded.addresses[0], endpoints.connector()?, endpoints.credentials()?)?;
+    block_on(unless_interrupted(async {
+        let listening = TcpListener::bind(("127.0.0.1", args.port))
+            .await
+            .and_then(|listener| Ok((listener.local_addr()?, listener)));
+        let (address, listener) =
+            listening.map_err(|error| CliError::Failed(format!("cannot listen: {error}")))?;
+        let url = relay.url(address);
+        print::text(&format!("{url}\n"))?;
+        note!("forwarding to StatefulSet {}; press Ctrl-C to stop", forwarded.stateful_set);
+        browser::offer(url);
+        Err(CliError::Failed(format!("cannot accept connections: {}", relay.serve(listener).await)))
+    }))
 }
 
 /// The page of the first node that answers.

@@ -1,0 +1,76 @@
+{{/* The applications, with their defaults filled in, as a JSON list. */}}
+{{- define "kuberaft.applications" -}}
+{{- $given := deepCopy (default dict .Values.applications) }}
+{{- $default := dict "prefix" "" }}
+{{- /* `helm upgrade --reuse-values` from a chart without applications hides this chart's defaults, tls.dnsNames among them. */}}
+{{- if not (or (hasKey .Values.tls "dnsNames") (hasKey $given "app")) }}
+{{- $_ := set $given "app" $default }}
+{{- end }}
+{{- $users := dict }}
+{{- range (.Values.auth).users }}
+{{- $_ := set $users .name true }}
+{{- end }}
+{{- $all := list }}
+{{- range $name, $entry := $given }}
+{{- $isDefault := and (eq $name "app") (deepEqual $entry $default) }}
+{{- if not (or (kindIs "invalid" $entry) (and $isDefault (hasKey $users $name))) }}
+{{- $one := dict "name" $name "namespace" $.Release.Namespace "prefix" (printf "/%s/" $name) }}
+{{- $_ := set $one "secretName" (printf "%s-%s" (include "kuberaft.fullname" $) $name) }}
+{{- range $field, $value := $entry }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $one $field $value }}
+{{- end }}
+{{- end }}
+{{- if $isDefault }}
+{{- $_ := set $one "isDefault" true }}
+{{- end }}
+{{- $all = append $all $one }}
+{{- end }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}
+
+{{/* Refuses an application that would take over something else of its name. */}}
+{{- define "kuberaft.applications.check" -}}
+{{- $secrets := dict }}
+{{- range list "peer" "ca" "credentials" "administrator" "client-tls" "peer-tls" }}
+{{- $_ := set $secrets (printf "%s/%s-%s" $.Release.Namespace (include "kuberaft.fullname" $) .) "the release" }}
+{{- end }}
+{{- range $one := include "kuberaft.applications" . | fromJsonArray }}
+{{- $secret := printf "%s/%s" .namespace .secretName }}
+{{- with get $secrets $secret }}
+{{- fail (printf "applications.%s: %s has the Secret %s already; set another secretName" $one.name . $secret) }}
+{{- end }}
+{{- $_ := set $secrets $secret (print "the application " .name) }}
+{{- range ($.Values.auth).users }}
+{{- if and (eq .name $one.name) (not $one.serviceAccount) }}
+{{- fail (printf "applications.%s: auth.users has a user of this name; rename one of them" .name) }}
+{{- end }}
+{{- end }}
+{{- range ($.Values.auth).quotas }}
+{{- if and (or (hasKey $one "maxBytes") (hasKey $one "maxKeys")) (or (eq .name $one.name) (eq (toString .prefix) $one.prefix)) }}
+{{- fail (printf "applications.%s: the quota %s of auth.quotas has the same name or prefix; remove one of them" $one.name .name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+What an application's Secret holds besides the CA and the password, as JSON. The variables expect its files in /var/run/kuberaft.
+Takes the context and the application.
+*/}}
+{{- define "kuberaft.application.data" -}}
+{{- $root := first . }}
+{{- $one := last . }}
+{{- $url := include "kuberaft.url" (list $root "" "etcd") }}
+{{- $data := dict "endpoints" $url "KUBERAFT_ENDPOINTS" $url "ETCDCTL_ENDPOINTS" $url }}
+{{- if $root.Values.tls.client.enabled }}
+{{- $data = merge $data (dict "KUBERAFT_TLS_CA" "/var/run/kuberaft/ca.crt" "ETCDCTL_CACERT" "/var/run/kuberaft/ca.crt") }}
+{{- end }}
+{{- if $one.serviceAccount }}
+{{- $data = merge $data (dict "audience" (include "kuberaft.auth.audience" $root) "KUBERAFT_TOKEN_FILE" "/var/run/kuberaft/token") }}
+{{- else }}
+{{- $data = merge $data (dict "username" $one.name "KUBERAFT_USER" $one.name "ETCDCTL_USER" $one.name "KUBERAFT_PASSWORD_FILE" "/var/run/kuberaft/password") }}
+{{- end }}
+{{- toJson $data }}
+{{- end }}
