@@ -19,7 +19,7 @@ THREE_MACHINES = "docs/install.md"
 # The sections of the index whose commands are run.
 TASKS = ["Start", "Install", "Move from etcd", "Operate", "Protect data", "Repair"]
 # Any other fenced block counts as commands, so that a new spelling of "shell" cannot hide one.
-NOT_COMMANDS = {"json", "text", "toml", "yaml"}
+NOT_COMMANDS = {"go", "json", "rust", "text", "toml", "yaml"}
 HEADING_OR_BLOCK = re.compile(r"^#+ ([^\n]*)|^ *(<!-- needs: [^\n]+ -->\n *)?```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
 # One line, or a line with its here-document.
 COMMAND = re.compile(r"^[^\n]*<<(\w+)\n.*?^\1$|^[^\n]+", re.DOTALL | re.MULTILINE)
