@@ -31,4 +31,5 @@ s|RUNBOOKS/requests-failing.md|https://github.com/kuberaft/kuberaft/blob/main/do
 s|RUNBOOKS/slow-flush.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#flushes-are-slow|
 s|RUNBOOKS/slow-peer.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#a-link-is-slow-or-down|
 s|RUNBOOKS/state-differs.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair.md#members-have-different-data|
+s|RUNBOOKS/tenant-quota.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#a-tenant-is-full|
 s|RUNBOOKS/value-damaged.md|https://github.com/kuberaft/kuberaft/blob/main/docs/repair.md#a-value-is-damaged|

@@ -226,6 +226,32 @@ groups:
           summary: The keys of {{ $labels.namespace }}/{{ $labels.release }} take {{ $value | humanizePercentage }} of their memory quota
           description: At 100% puts are refused with no_space until a tenth of the quota is free again.
           runbook_url: RUNBOOKS/near-quota.md
+      # One alert for each tenant, by the fuller of its two limits. `or` ignores a metric's name, so a label keeps the two apart.
+      - alert: KuberaftTenantNearQuota
+        expr: |
+          max by (cluster, namespace, release, quota) (
+            label_replace(kuberaft_tenant_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}
+              / (kuberaft_tenant_max_bytes{namespace="NAMESPACE", service="FULLNAME-peers"} > 0), "limit", "bytes", "", "")
+            or kuberaft_tenant_keys{namespace="NAMESPACE", service="FULLNAME-peers"}
+              / (kuberaft_tenant_max_keys{namespace="NAMESPACE", service="FULLNAME-peers"} > 0)) > 0.8 # quotaRatio
+        for: 5m
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: Tenant {{ $labels.quota }} of {{ $labels.namespace }}/{{ $labels.release }} uses {{ $value | humanizePercentage }} of its quota
+          description: A write that would exceed its limit on bytes or on keys is refused with no_space. Other tenants are not affected.
+          runbook_url: RUNBOOKS/tenant-quota.md
+      # A tenant with large values is full long before its usage shows it. The counter does not name the tenant. `for` outlasts
+      # the window, so a single oversized write, whose client has got the reason, stays silent.
+      - alert: KuberaftTenantRefused
+        expr: |
+          sum by (cluster, namespace, release) (max without (instance) (
+            rate(kuberaft_auth_refusals_total{namespace="NAMESPACE", service="FULLNAME-peers", reason="over_quota"}[5m]))) > 0
+        for: 15m
+        labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.release }} keeps refusing the writes of a tenant'
+          description: They would exceed a tenant's quota, or what one user may hold. Large values can do that at any usage.
+          runbook_url: RUNBOOKS/tenant-quota.md
       - alert: KuberaftHistoryCutShort
         expr: max by (cluster, namespace, release, cause) (increase(kuberaft_kv_history_cuts_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m])) > 0
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }

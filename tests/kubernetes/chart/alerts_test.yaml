@@ -74,6 +74,8 @@ tests:
       - { eval_time: 20m, alertname: KuberaftDiskFilling }
       - { eval_time: 20m, alertname: KuberaftNearQuota }
       - { eval_time: 20m, alertname: KuberaftNearMemoryQuota }
+      - { eval_time: 20m, alertname: KuberaftTenantNearQuota }
+      - { eval_time: 20m, alertname: KuberaftTenantRefused }
       - { eval_time: 20m, alertname: KuberaftValueDamaged }
       - { eval_time: 20m, alertname: KuberaftHistoryCutShort }
       - { eval_time: 20m, alertname: KuberaftClusterIdMismatch }
@@ -426,6 +428,71 @@ tests:
               summary: The keys of NAMESPACE/RELEASE take 90% of their memory quota
               description: At 100% puts are refused with no_space until a tenth of the quota is free again.
               runbook_url: RUNBOOKS/near-quota.md
+
+  - name: tenants near their limits on bytes, on keys and on both, one with room, and one without limits
+    interval: 15s
+    input_series:
+      - { series: 'kuberaft_tenant_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="bytes"}', values: '90x40' }
+      - { series: 'kuberaft_tenant_max_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="bytes"}', values: '100x40' }
+      - { series: 'kuberaft_tenant_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="bytes"}', values: '1x40' }
+      - { series: 'kuberaft_tenant_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b",quota="bytes"}', values: '85x40' }
+      - { series: 'kuberaft_tenant_max_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b",quota="bytes"}', values: '100x40' }
+      - { series: 'kuberaft_tenant_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b",quota="bytes"}', values: '1x40' }
+      - { series: 'kuberaft_tenant_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="keys"}', values: '10x40' }
+      - { series: 'kuberaft_tenant_max_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="keys"}', values: '100x40' }
+      - { series: 'kuberaft_tenant_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="keys"}', values: '10x40' }
+      - { series: 'kuberaft_tenant_max_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="keys"}', values: '10x40' }
+      - { series: 'kuberaft_tenant_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="both"}', values: '85x40' }
+      - { series: 'kuberaft_tenant_max_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="both"}', values: '100x40' }
+      - { series: 'kuberaft_tenant_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="both"}', values: '19x40' }
+      - { series: 'kuberaft_tenant_max_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="both"}', values: '20x40' }
+      - { series: 'kuberaft_tenant_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="roomy"}', values: '80x40' }
+      - { series: 'kuberaft_tenant_max_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="roomy"}', values: '100x40' }
+      - { series: 'kuberaft_tenant_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="roomy"}', values: '1x40' }
+      - { series: 'kuberaft_tenant_max_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="roomy"}', values: '10x40' }
+      - { series: 'kuberaft_tenant_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="unlimited"}', values: '900x40' }
+      - { series: 'kuberaft_tenant_keys{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="unlimited"}', values: '900x40' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: KuberaftTenantNearQuota }
+      - eval_time: 6m
+        alertname: KuberaftTenantNearQuota
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, quota: bytes }
+            exp_annotations:
+              summary: Tenant bytes of NAMESPACE/RELEASE uses 90% of its quota
+              description: A write that would exceed its limit on bytes or on keys is refused with no_space. Other tenants are not affected.
+              runbook_url: RUNBOOKS/tenant-quota.md
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, quota: keys }
+            exp_annotations:
+              summary: Tenant keys of NAMESPACE/RELEASE uses 100% of its quota
+              description: A write that would exceed its limit on bytes or on keys is refused with no_space. Other tenants are not affected.
+              runbook_url: RUNBOOKS/tenant-quota.md
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE, quota: both }
+            exp_annotations:
+              summary: Tenant both of NAMESPACE/RELEASE uses 95% of its quota
+              description: A write that would exceed its limit on bytes or on keys is refused with no_space. Other tenants are not affected.
+              runbook_url: RUNBOOKS/tenant-quota.md
+
+  - name: a half-empty tenant whose large value is refused, first once and then again and again
+    interval: 1m
+    input_series:
+      - { series: 'kuberaft_tenant_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="large"}', values: '50x50' }
+      - { series: 'kuberaft_tenant_max_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",quota="large"}', values: '100x50' }
+      - { series: 'kuberaft_auth_refusals_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",reason="over_quota"}', values: '0 1x24 2+1x24' }
+      - { series: 'kuberaft_auth_refusals_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b",reason="over_quota"}', values: '0x25 1+1x24' }
+      - { series: 'kuberaft_auth_refusals_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",reason="denied"}', values: '0+9x50' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: KuberaftTenantRefused }
+      - { eval_time: 20m, alertname: KuberaftTenantRefused }
+      - { eval_time: 45m, alertname: KuberaftTenantNearQuota }
+      - eval_time: 45m
+        alertname: KuberaftTenantRefused
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: NAMESPACE, release: RELEASE }
+            exp_annotations:
+              summary: NAMESPACE/RELEASE keeps refusing the writes of a tenant
+              description: They would exceed a tenant's quota, or what one user may hold. Large values can do that at any usage.
+              runbook_url: RUNBOOKS/tenant-quota.md
 
   - name: a member with another state, and one whose disk changed its log
     interval: 15s
