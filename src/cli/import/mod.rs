@@ -2,6 +2,7 @@
 
 mod input;
 mod losses;
+mod missing;
 mod preview;
 mod source;
 
@@ -17,10 +18,10 @@ use super::keys::random_idempotency_key;
 use super::output::{AnswerFormat, Format};
 use super::snapshot::KeyFlags;
 use super::{CliError, file, print, progress, terminal};
-use crate::client::wire::{OpRequest, PutRequest, TxnRequest};
+use crate::client::wire::TxnRequest;
 use crate::client::{ClientError, ClusterClient};
 use crate::service::TXN_OPS_MAX;
-use crate::types::{Condition, Revision};
+use crate::types::{Condition, IdempotencyKey, Revision};
 use input::RereadableInput;
 use preview::{ImportPreview, current_entries};
 use source::{Exporter, KeySource, SourceKey};
@@ -41,6 +42,7 @@ run it again.
 Examples:
   kuberaft import keys.jsonl
   kuberaft export app/ --revision 7 | kuberaft import --dry-run
+  kuberaft export app/ --from /archive --time '5m ago' | kuberaft import --missing
   etcdctl get --prefix '' -w json | kuberaft import --from etcd
   consul kv export | kuberaft import --from consul";
 
@@ -55,6 +57,10 @@ pub(super) struct ImportFlags {
     /// The program that wrote the file [default: kuberaft, unless the file looks like another format]
     #[arg(long, value_enum, value_name = "PROGRAM")]
     from: Option<Exporter>,
+
+    /// Create only the keys that do not exist, and leave the others as they are
+    #[arg(long)]
+    missing: bool,
 
     /// Write nothing, and list the keys that would be created, overwritten or skipped
     #[arg(long)]
@@ -80,8 +86,18 @@ struct ImportReport {
     /// Of the last write, if there was one.
     revision: Option<Revision>,
     imported: u64,
+    /// With `--missing`: the keys that were left as they are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    existing: Option<u64>,
     /// Keys that had a lease.
     left_out: u64,
+}
+
+/// What one request has written.
+struct Written {
+    /// `None` if it wrote nothing.
+    revision: Option<Revision>,
+    keys: u64,
 }
 
 /// Sets the keys of a file.
@@ -136,8 +152,9 @@ fn import_keys(args: &ImportFlags) -> Result<(), CliError> {
         flags: &args.client,
         cluster: args.client.cluster()?,
         pending: Vec::new(),
-        report: ImportReport::default(),
-        preview: args.dry_run.then(|| ImportPreview::new(args.answer.output)),
+        only_missing: args.missing,
+        report: ImportReport { existing: args.missing.then_some(0), ..ImportReport::default() },
+        preview: args.dry_run.then(|| ImportPreview::new(args.answer.output, args.missing)),
     };
     let is_checked = !args.yes && !args.dry_run;
     let input = if is_checked { checked_input(args)? } else { input::open(&args.file)? };
@@ -160,14 +177,18 @@ fn import_keys(args: &ImportFlags) -> Result<(), CliError> {
     if let Some(preview) = &importer.preview {
         return ended.and_then(|()| preview.show_summary());
     }
-    let ImportReport { revision, imported, left_out } = &importer.report;
+    let ImportReport { revision, imported, existing, left_out } = &importer.report;
     ended.map_err(|error| CliError::Failed(format!("{error}\nkeys imported before that: {imported}")))?;
     match args.answer.output {
         Format::Json => print::json(&importer.report),
         Format::Text => {
             let revision = revision.map_or_else(String::new, |revision| format!("revision {revision}, "));
             let left_out = if *left_out == 0 { String::new() } else { format!(", left out: {left_out}") };
-            print::text(&format!("{revision}keys imported: {imported}{left_out}\n"))
+            let counts = match existing {
+                Some(existing) => format!("keys created: {imported}, already existed: {existing}"),
+                None => format!("keys imported: {imported}"),
+            };
+            print::text(&format!("{revision}{counts}{left_out}\n"))
         }
     }
 }
@@ -178,6 +199,7 @@ struct Importer<'a> {
     cluster: ClusterClient,
     /// The next transaction.
     pending: Vec<SourceKey>,
+    only_missing: bool,
     report: ImportReport,
     /// Only in a dry run.
     preview: Option<ImportPreview>,
@@ -193,7 +215,8 @@ impl Importer<'_> {
         // A transaction cannot set a key twice.
         let is_twice = self.pending.iter().any(|other| other.key == key.key);
         let bytes: usize = self.pending.iter().map(|other| other.bytes).sum();
-        if is_twice || self.pending.len() == TXN_OPS_MAX || bytes + key.bytes > TXN_BYTES {
+        let keys_max = if self.only_missing { missing::KEYS_MAX } else { TXN_OPS_MAX };
+        if is_twice || self.pending.len() == keys_max || bytes + key.bytes > TXN_BYTES {
             self.flush().await?;
         }
         self.pending.push(key);
@@ -217,8 +240,11 @@ impl Importer<'_> {
 
     /// Sends one request. Its idempotency key makes it safe to repeat. The inner result is the cluster's.
     async fn send(&mut self, keys: &[SourceKey]) -> Result<Result<(), ClientError>, CliError> {
+        if keys.is_empty() {
+            return Ok(Ok(()));
+        }
         let name = random_idempotency_key()?;
-        if let Some(preview) = self.preview.as_mut().filter(|_| !keys.is_empty()) {
+        if let Some(preview) = &mut self.preview {
             return match current_entries(&mut self.cluster, keys, &name).await {
                 Ok(entries) => {
                     keys.iter().zip(entries).try_for_each(|(key, entry)| preview.compare(key, entry)).map(Ok)
@@ -226,24 +252,17 @@ impl Importer<'_> {
                 Err(error) => Ok(Err(error)),
             };
         }
-        let put = |SourceKey { key, value, .. }: &SourceKey| {
-            OpRequest::Put(PutRequest { key: key.clone(), value: value.clone(), lease: None })
+        let written = if self.only_missing {
+            missing::create(&mut self.cluster, keys, &name).await
+        } else {
+            overwrite(&mut self.cluster, keys, &name).await
         };
-        let sent = match keys {
-            [] => return Ok(Ok(())),
-            // As bytes, a long value takes less than in JSON.
-            [SourceKey { key, value, .. }] => {
-                let put = self.cluster.put_once(&key.0, value.0.clone(), Condition::Always, &name);
-                put.await.map(|put| put.revision)
+        Ok(written.map(|written| {
+            self.report.revision = written.revision.or(self.report.revision);
+            self.report.imported += written.keys;
+            if let Some(existing) = &mut self.report.existing {
+                *existing += keys.len() as u64 - written.keys;
             }
-            _ => {
-                let txn = TxnRequest { then: keys.iter().map(put).collect(), ..TxnRequest::default() };
-                self.cluster.txn_once(&txn, &name).await.map(|report| report.revision)
-            }
-        };
-        Ok(sent.map(|revision| {
-            self.report.revision = Some(revision);
-            self.report.imported += keys.len() as u64;
         }))
     }
 
@@ -260,4 +279,20 @@ impl Importer<'_> {
             if self.preview.is_some() { self.flags.explain(error) } else { self.flags.explain_write(error) };
         explained.reworded(|message| format!("{place}: {message}"))
     }
+}
+
+/// Sets all of `keys` in one request.
+async fn overwrite(
+    cluster: &mut ClusterClient,
+    keys: &[SourceKey],
+    name: &IdempotencyKey,
+) -> Result<Written, ClientError> {
+    // As bytes, a long value takes less than in JSON.
+    let revision = if let [SourceKey { key, value, .. }] = keys {
+        cluster.put_once(&key.0, value.0.clone(), Condition::Always, name).await?.revision
+    } else {
+        let txn = TxnRequest { then: keys.iter().map(SourceKey::put).collect(), ..TxnRequest::default() };
+        cluster.txn_once(&txn, name).await?.revision
+    };
+    Ok(Written { revision: Some(revision), keys: keys.len() as u64 })
 }

@@ -19,6 +19,9 @@ pub(super) struct ImportPreview {
     create: u64,
     overwrite: u64,
     unchanged: u64,
+    /// With `--missing`: the keys that are left as they are, whatever their values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    existing: Option<u64>,
     left_out: u64,
     /// Hashes of keys and of their values. A file may have a key twice, and the store does not show the first write.
     #[serde(skip)]
@@ -52,13 +55,17 @@ pub(super) async fn current_entries(
 }
 
 impl ImportPreview {
-    pub(super) fn new(format: Format) -> Self {
-        Self { format, ..Self::default() }
+    pub(super) fn new(format: Format, only_missing: bool) -> Self {
+        Self { format, existing: only_missing.then_some(0), ..Self::default() }
     }
 
     pub(super) fn compare(&mut self, new: &SourceKey, current: Option<KeyEntry>) -> Result<(), CliError> {
         let value = self.hasher.hash_one(&new.value);
         let earlier = self.written.insert(self.hasher.hash_one(&new.key), value);
+        if let Some(existing) = self.existing.as_mut().filter(|_| earlier.is_some() || current.is_some()) {
+            *existing += 1;
+            return Ok(());
+        }
         // An import also detaches a key from its lease.
         let is_stored =
             current.map(|entry| entry.lease.is_none() && entry.value.unwrap_or_default() == new.value);
@@ -91,12 +98,15 @@ impl ImportPreview {
     }
 
     pub(super) fn show_summary(&self) -> Result<(), CliError> {
-        let Self { create, overwrite, unchanged, left_out, .. } = self;
+        let Self { create, overwrite, unchanged, existing, left_out, .. } = self;
+        let others = match existing {
+            Some(existing) => format!("{existing} already exist"),
+            None => format!("{overwrite} to overwrite, {unchanged} unchanged"),
+        };
         match self.format {
             Format::Json => print::json(self),
             Format::Text => print::text(&format!(
-                "dry run, nothing was written: {create} to create, {overwrite} to overwrite, {unchanged} unchanged, \
-                 {left_out} skipped for their lease\n"
+                "dry run, nothing was written: {create} to create, {others}, {left_out} skipped for their lease\n"
             )),
         }
     }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::losses::{Loss, Losses};
 use crate::cli::CliError;
 use crate::cli::snapshot::KeyFlags;
-use crate::client::wire::Text;
+use crate::client::wire::{OpRequest, PutRequest, Text};
 use crate::input::{self, JsonRecord, JsonRecordError, JsonRecords};
 use crate::types::LeaseId;
 
@@ -45,6 +45,13 @@ pub(super) struct SourceKey {
     pub(super) line: u64,
     /// Length of its object.
     pub(super) bytes: usize,
+}
+
+impl SourceKey {
+    /// Returns the operation that sets it.
+    pub(super) fn put(&self) -> OpRequest {
+        OpRequest::Put(PutRequest { key: self.key.clone(), value: self.value.clone(), lease: None })
+    }
 }
 
 /// The fields that matter of any of the formats. `null` counts as absent.

@@ -38,6 +38,7 @@ mod founding;
 mod full_disk;
 mod history;
 mod hung_endpoint;
+mod import_missing;
 mod input;
 mod interrupted;
 mod kills;
