@@ -125,7 +125,10 @@ impl ArchiveMetrics {
             ArchiverEvent::RolledBack { .. } => values.rollbacks += 1,
             ArchiverEvent::Damaged(_) => values.damaged += 1,
             ArchiverEvent::Lost { count, .. } => values.damaged += count,
-            ArchiverEvent::BaseSaved(_) | ArchiverEvent::HeartbeatsStay(_) => {}
+            ArchiverEvent::BaseSaved(_)
+            | ArchiverEvent::HeartbeatsStay(_)
+            | ArchiverEvent::Shortened { .. }
+            | ArchiverEvent::OtherClusterEvicted { .. } => {}
         }
     }
 

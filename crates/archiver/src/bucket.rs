@@ -236,6 +236,12 @@ impl OpenBucket {
         Ok(objects.iter().filter_map(file).collect())
     }
 
+    pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+        let found = self.store.list_with_delimiter(Some(&self.path(folder))).await;
+        let prefixes = found.map_err(|error| self.bucket.failed("list", error))?.common_prefixes;
+        Ok(prefixes.iter().filter_map(|prefix| Some(prefix.filename()?.to_owned())).collect())
+    }
+
     pub(crate) async fn put(&self, name: &str, content: Bytes) -> Result<StoredFile, StoreError> {
         let path = self.path(name);
         let bytes = content.len() as u64;

@@ -1,13 +1,14 @@
 //! Backups and log objects in a folder of this machine.
 
 use std::fs::{self, File, Metadata};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use crate::backup::StoredFile;
 use crate::error::StoreError;
 use crate::file::{self, Partial};
+use crate::storage::space;
 
 /// What a backup is called while it is written, before it is known when it was taken.
 const UNNAMED: &str = "kuberaft.snapshot";
@@ -63,6 +64,33 @@ pub(crate) fn list(folder: &Path) -> Result<Vec<StoredFile>, StoreError> {
         }
     }
     Ok(files)
+}
+
+/// Lists the names of the folders in a folder, in any order. One that does not exist has none.
+pub(crate) fn folders(folder: &Path) -> Result<Vec<String>, StoreError> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>),
+    };
+    let entries = entries.map_err(|error| StoreError::file("read", folder, error))?;
+    let folders = entries.iter().filter(|entry| entry.path().is_dir());
+    Ok(folders.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect())
+}
+
+/// Returns the free space of a folder's file system, plus what the backups take that are being written there.
+pub(crate) fn free_bytes(folder: &Path) -> Result<u64, StoreError> {
+    let prefix = format!(".{UNNAMED}{}", Partial::MARK);
+    let partial_bytes = || {
+        let files = list(folder)?;
+        Ok::<u64, StoreError>(
+            files.iter().filter(|file| file.name.starts_with(&prefix)).map(|file| file.bytes).sum(),
+        )
+    };
+    // Such a file may grow or go in between. Too low a result would cost old states, and too high a one only lasts for an audit.
+    let before_bytes = partial_bytes()?;
+    let free_bytes = space::free_bytes(folder)
+        .map_err(|error| StoreError::file("measure", folder, io::Error::other(error)))?;
+    Ok(free_bytes.saturating_add(before_bytes.max(partial_bytes()?)))
 }
 
 /// Writes a small file whole, and creates its folder.

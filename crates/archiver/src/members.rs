@@ -1,18 +1,22 @@
 //! The members of a cluster, as the archiver reads them over HTTP.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use crate::archiver::ArchiverSettings;
-use crate::backup::{ArchiveSource, FailureCause, LogEnd, MemberPages, MemberRequest, parse_rfc3339};
+use crate::backup::{
+    ArchiveSource, FailureCause, LogEnd, MemberPages, MemberRequest, StoreFull, parse_rfc3339,
+};
 use crate::client::Endpoint;
-use crate::error::{MemberError, StreamError};
+use crate::error::{MemberError, SaveError, StoreError, StreamError};
 use crate::kv::internal::WallTime;
 use crate::replica::archive::{ArchivePage, PageHead};
 use crate::replica::snapshot::file::About;
@@ -50,15 +54,34 @@ impl ArchiveSource for Members {
         .boxed_local()
     }
 
+    fn state_bytes(&self, member: usize) -> LocalBoxFuture<'_, Option<u64>> {
+        async move {
+            let access = self.0.access().ok()?;
+            let asking = async { access.connect(&self.0.endpoints[member]).await?.status_and_usage().await };
+            let (_, usage) = timeout(access.timeout, asking).await.ok()?.ok()?;
+            usage.map(|usage| usage.bytes.saturating_add(usage.history_bytes))
+        }
+        .boxed_local()
+    }
+
     fn save_base(&self, member: usize) -> MemberRequest<'_, About> {
         let settings = Arc::clone(&self.0);
         // It writes and checks with blocking calls, and the log must keep flowing.
-        on_thread(move || block_on(save(&settings, member)).map_err(cause)).boxed_local()
+        on_thread(move || block_on(save(&settings, member)).map_err(cause_of_save)).boxed_local()
     }
 }
 
 fn cause(error: MemberError) -> FailureCause {
     Arc::new(error)
+}
+
+fn cause_of_save(error: MemberError) -> FailureCause {
+    let is_full = matches!(
+        &error,
+        MemberError::Store(StoreError::File { error, .. }) | MemberError::Save(SaveError::Store(StoreError::File { error, .. }))
+            if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+    );
+    if is_full { Arc::new(StoreFull(cause(error))) } else { cause(error) }
 }
 
 async fn save(settings: &ArchiverSettings, member: usize) -> Result<About, MemberError> {

@@ -1,6 +1,7 @@
 //! A folder or an object store, as the archive sees it.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,8 +29,8 @@ pub struct ShelfStore<'a> {
     bucket: Option<OpenBucket>,
     keyring: &'a Keyring,
     observer: &'a dyn ArchiveObserver,
-    /// The name of the newest backup that was read, and whether that failed only because there is no key at all.
-    newest: RefCell<(String, bool)>,
+    /// The backups whose heads were read before the first write, and whether that failed only because there is no key at all.
+    locked: RefCell<BTreeMap<String, bool>>,
     has_written: Cell<bool>,
     /// Takes the large values of a backup that is loaded.
     pub(crate) scratch: Option<PathBuf>,
@@ -54,10 +55,18 @@ impl<'a> ShelfStore<'a> {
             bucket,
             keyring,
             observer,
-            newest: RefCell::default(),
+            locked: RefCell::default(),
             has_written: Cell::default(),
             scratch: None,
         })
+    }
+
+    /// Whether the newest backup of the cluster that has the log object `path` needs a key, and there is none. An archiver with
+    /// a budget also reads the backups of other clusters, which say nothing about that.
+    fn is_newest_locked(&self, path: &str) -> bool {
+        let cluster = path.rsplit('/').nth(1).unwrap_or_default();
+        let locked = self.locked.borrow();
+        locked.iter().rfind(|(name, _)| name.contains(cluster)).is_some_and(|(_, is_locked)| *is_locked)
     }
 
     /// Reads no more of a backup than its head needs, on the connections that are open.
@@ -110,6 +119,26 @@ impl ArchiveStore for ShelfStore<'_> {
         })
     }
 
+    fn folders(&self, below: String) -> StoreRequest<'_, Vec<String>> {
+        request(async move {
+            let path = self.display(&below);
+            Ok(match &self.bucket {
+                Some(bucket) => bucket.folders(&below).await?,
+                None => on_thread(move || folder::folders(&path)).await?,
+            })
+        })
+    }
+
+    fn free_bytes(&self) -> StoreRequest<'_, Option<u64>> {
+        request(async move {
+            if self.bucket.is_some() {
+                return Ok(None);
+            }
+            let path = self.display("");
+            Ok(Some(on_thread(move || folder::free_bytes(&path)).await?))
+        })
+    }
+
     fn get(&self, name: String) -> StoreRequest<'_, Bytes> {
         request(async move {
             let fetched = match &self.bucket {
@@ -131,7 +160,7 @@ impl ArchiveStore for ShelfStore<'_> {
     fn put(&self, name: String, content: Bytes) -> StoreRequest<'_, StoredFile> {
         request(async move {
             // The archiver would repair such an archive with a base in plain text, and a forgotten flag must not cause that.
-            if self.newest.borrow().1 && !self.has_written.get() {
+            if !self.has_written.get() && self.is_newest_locked(&name) {
                 return Err(StoreError::WouldBePlain(self.display("")).into());
             }
             self.has_written.set(true);
@@ -178,8 +207,9 @@ impl ArchiveStore for ShelfStore<'_> {
                 None => on_thread(move || source::about(&path, &keyring)).await,
             };
             let is_locked = matches!(&described, Err(ReadError::Backup(RestoreError::File { error, .. })) if lacks_key(error));
-            self.newest
-                .replace_with(|newest| newest.clone().max((name, is_locked && self.keyring.is_empty())));
+            if !self.has_written.get() {
+                self.locked.borrow_mut().insert(name, is_locked && self.keyring.is_empty());
+            }
             described
         })
     }

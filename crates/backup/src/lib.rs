@@ -29,7 +29,7 @@ pub mod internal {
     };
     pub use crate::archive::ports::{
         ArchiveClock, ArchiveSource, ArchiveStore, FailureCause, LogEnd, MemberPages, MemberRequest,
-        StoreFailure, StoreFailureKind, StoreRequest, StoredFile,
+        StoreFailure, StoreFailureKind, StoreFull, StoreRequest, StoredFile,
     };
     pub use crate::archive::restore::{
         FoundState, ReplayedState, RestoreContext, RestoreGoal, RestoreNotice, RestorePoint,

@@ -16,7 +16,7 @@ use super::super::client::{ClientFlags, block_on, unless_interrupted};
 use super::keys::KeyFlags;
 use super::notices::StderrObserver;
 use super::save::{OBJECT_STORES, access};
-use crate::config::Span;
+use crate::config::{Size, Span};
 
 /// The flags of `archive`.
 #[derive(Clone, Debug, Args)]
@@ -38,6 +38,10 @@ pub(in crate::cli) struct ArchiveFlags {
     #[arg(long, value_name = "DURATION")]
     keep_for: Option<Span>,
 
+    /// Remove the oldest states early, to keep the archive within this size and within its volume's free space. The newest state always stays [default: no limit]
+    #[arg(long, value_name = "SIZE")]
+    max_bytes: Option<Size>,
+
     /// Serve Prometheus metrics at this address, such as 0.0.0.0:9090
     #[arg(long, value_name = "IP:PORT")]
     metrics_addr: Option<SocketAddr>,
@@ -54,6 +58,9 @@ pub(in crate::cli) fn archive(flags: &ArchiveFlags) -> Result<(), CliError> {
     if flags.interval.0.is_zero() || flags.base_interval.0.is_zero() {
         return Err(CliError::Usage("--interval and --base-interval must be above zero".into()));
     }
+    if flags.max_bytes.is_some_and(|size| size.0 == 0) {
+        return Err(CliError::Usage("--max-bytes must be above zero; leave it out for no limit".into()));
+    }
     let (shelf, keyring, endpoints) =
         (Shelf::at(&flags.to)?, flags.keys.read()?, flags.client.endpoints.all()?);
     // Mistakes in these would otherwise be retried for ever.
@@ -65,6 +72,7 @@ pub(in crate::cli) fn archive(flags: &ArchiveFlags) -> Result<(), CliError> {
         interval: flags.interval.0,
         base_interval: flags.base_interval.0,
         keep_for: flags.keep_for.map(|age| age.0),
+        bytes_max: flags.max_bytes.map(|size| size.0 as u64),
     };
     let settings = ArchiverSettings {
         shelf,

@@ -4,7 +4,7 @@ use std::io::{IsTerminal, stderr};
 use std::path::Path;
 use std::sync::Arc;
 
-use indicatif::ProgressBar;
+use indicatif::{HumanBytes, ProgressBar};
 use kuberaft_archiver::internal::{
     ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind,
 };
@@ -158,6 +158,21 @@ fn show_archiver(to: &Path, event: ArchiverEvent<'_>) {
         }
         ArchiverEvent::HeartbeatsStay(failure) => {
             note!("warning: old heartbeat objects stay in the archive: {failure}");
+        }
+        ArchiverEvent::Shortened { from, budget_bytes } => {
+            // Rounded up like the metric, so that the second itself can be restored.
+            let from = utc((from.unix_ms() + 1).next_multiple_of(1_000));
+            note!(
+                "removed the oldest states to keep the archive within {}; it now reaches back to {from}",
+                HumanBytes(budget_bytes)
+            );
+        }
+        ArchiverEvent::OtherClusterEvicted { cluster_id, is_gone, budget_bytes } => {
+            let which = if is_gone { "last" } else { "oldest" };
+            note!(
+                "removed the {which} files of another cluster, {cluster_id}, to keep the archive within {}",
+                HumanBytes(budget_bytes)
+            );
         }
         ArchiverEvent::Stored { .. } | ArchiverEvent::CaughtUp { .. } | ArchiverEvent::Assessed { .. } => {}
     }

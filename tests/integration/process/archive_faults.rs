@@ -35,11 +35,11 @@ pub(super) fn until_restored(directory: &Path, flags: &[&str], expected: &str) {
     });
 }
 
-fn logged(directory: &Path) -> String {
+pub(super) fn logged(directory: &Path) -> String {
     fs::read_to_string(directory.join("archiver.log")).unwrap()
 }
 
-fn bases(directory: &Path) -> Vec<PathBuf> {
+pub(super) fn bases(directory: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(directory.join("archive")).unwrap().map(|entry| entry.unwrap().path());
     let mut paths: Vec<_> =
         paths.filter(|path| path.extension().is_some_and(|end| end == "snapshot")).collect();
@@ -47,7 +47,7 @@ fn bases(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn metric(port: &Port, name: &str) -> Option<u64> {
+pub(super) fn metric(port: &Port, name: &str) -> Option<u64> {
     let page = String::from_utf8(exchange(port, b"GET /metrics HTTP/1.0\r\n\r\n")).unwrap();
     page.lines().find_map(|line| line.strip_prefix(&format!("kuberaft_archive_{name} "))?.parse().ok())
 }

@@ -5,6 +5,7 @@ mod access;
 mod applications;
 mod archive;
 mod archive_faults;
+mod archive_space;
 mod archive_store;
 mod backup;
 mod backup_targets;

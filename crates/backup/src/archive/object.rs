@@ -100,9 +100,17 @@ impl PartialOrd for LogObject {
 }
 
 impl LogObject {
+    /// The folder that has one folder for each cluster.
+    pub(super) const ROOT: &str = "log";
+
     /// Returns the folder of a cluster's objects, relative to that of its backups.
     pub(super) fn folder(cluster_id: ClusterId) -> String {
-        format!("log/{cluster_id}")
+        format!("{}/{cluster_id}", Self::ROOT)
+    }
+
+    /// Returns the cluster whose folder in [`Self::ROOT`] has this name.
+    pub(super) fn cluster_of(name: &str) -> Option<ClusterId> {
+        u64::from_str_radix(name, 16).ok().map(ClusterId).filter(|cluster_id| cluster_id.to_string() == name)
     }
 
     /// Returns its timeline and its last index.

@@ -44,6 +44,11 @@ pub enum StoreFailureKind {
     Unreadable,
 }
 
+/// A backup has failed because the store had no space left.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct StoreFull(pub FailureCause);
+
 /// An entry of a listing.
 #[derive(Clone, Debug)]
 pub struct StoredFile {
@@ -62,6 +67,13 @@ pub trait ArchiveStore {
 
     /// Lists the files directly in a folder, in any order.
     fn list(&self, folder: String) -> StoreRequest<'_, Vec<StoredFile>>;
+
+    /// Lists the names of the folders directly in a folder, in any order.
+    fn folders(&self, folder: String) -> StoreRequest<'_, Vec<String>>;
+
+    /// Returns how much more the store can hold, or `None` if it has no such limit. A backup that is still being written counts
+    /// as free space, because no listing shows it.
+    fn free_bytes(&self) -> StoreRequest<'_, Option<u64>>;
 
     /// Reads a log object.
     fn get(&self, path: String) -> StoreRequest<'_, Bytes>;
@@ -104,7 +116,10 @@ pub trait ArchiveSource {
     /// Streams a member's applied entries from `from` on, or from the first one that it still has. Empty pages follow.
     fn pages(&self, member: usize, from: LogIndex) -> MemberRequest<'_, MemberPages>;
 
-    /// Saves a backup in the store, preferably from this member.
+    /// Asks a member for the size of the keys and their history, before compression. `None` if it does not tell.
+    fn state_bytes(&self, member: usize) -> LocalBoxFuture<'_, Option<u64>>;
+
+    /// Saves a backup in the store, preferably from this member. If it does not fit, the cause is a [`StoreFull`].
     fn save_base(&self, member: usize) -> MemberRequest<'_, About>;
 }
 

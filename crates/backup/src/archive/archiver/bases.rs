@@ -6,7 +6,11 @@ use std::time::Duration;
 use kuberaft_types::internal::Backoff;
 
 use super::{Archive, Archiver, ArchiverError, ArchiverEvent, CurrentArchive, for_each_archive};
+use crate::archive::plan::budget::BaseOverflows;
+use crate::archive::plan::route::Route;
 use crate::archive::plan::upkeep::is_base_due;
+use crate::archive::ports::StoreFull;
+use crate::replica::snapshot::file::About;
 
 /// Between two attempts. Backups of the same second would have the same name, and a store that loses each one must not keep
 /// the cluster busy with sending them.
@@ -17,10 +21,11 @@ pub(super) async fn run<'a>(archiver: Archiver<'a>, current: &CurrentArchive<'a>
 }
 
 async fn take_bases(archive: &Archive<'_>) -> Infallible {
-    let Archiver { clock, source, schedule, report, .. } = archive.archiver;
+    let Archiver { clock, schedule, report, .. } = archive.archiver;
     let mut backoff = ATTEMPTS;
     let mut own_at = None;
     let mut judged = None;
+    let mut overflows = BaseOverflows::default();
     loop {
         let progress = || Some((archive.stored.get()?, archive.round_done.get(), archive.audit_done.get()));
         archive.archiver.until(|| progress() != judged).await;
@@ -28,8 +33,10 @@ async fn take_bases(archive: &Archive<'_>) -> Infallible {
         // The auditor reports a store that fails.
         let Ok(route) = archive.route().await else { continue };
         let since_own = own_at.map(|at| clock.elapsed().saturating_sub(at));
-        let is_due = route.is_none_or(|route| {
-            is_base_due(&archive.reader.catalog(), &route, schedule.base_interval, clock.wall(), since_own)
+        let is_due = route.as_ref().is_none_or(|route| {
+            let catalog = archive.reader.catalog();
+            is_base_due(&catalog, route, schedule.base_interval, clock.wall(), since_own)
+                || archive.space.limits.get().is_some_and(|limits| limits.calls_for_base(&catalog, route))
         });
         if !is_due && !archive.wants_base.get() {
             backoff.reset();
@@ -37,7 +44,9 @@ async fn take_bases(archive: &Archive<'_>) -> Infallible {
         }
         let began = clock.elapsed();
         let was_wanted = archive.wants_base.take();
-        match source.save_base(archive.member.get()).await {
+        let saved = save(archive, route.as_ref(), &mut overflows).await;
+        archive.space.release_base();
+        match saved {
             Ok(about) => {
                 report(ArchiverEvent::BaseSaved(&about));
                 own_at = Some(began);
@@ -45,13 +54,30 @@ async fn take_bases(archive: &Archive<'_>) -> Infallible {
                     backoff.reset();
                 }
             }
-            Err(cause) => {
+            Err(error) => {
                 archive.wants_base.update(|is_wanted| is_wanted || was_wanted);
-                report(ArchiverEvent::Retrying(&ArchiverError::Base(cause)));
+                report(ArchiverEvent::Retrying(&error));
             }
         }
         clock.sleep((began + backoff.pause()).saturating_sub(clock.elapsed())).await;
     }
+}
+
+/// Makes room for a base, and saves it.
+async fn save(
+    archive: &Archive<'_>,
+    newest: Option<&Route>,
+    overflows: &mut BaseOverflows,
+) -> Result<About, ArchiverError> {
+    archive.make_room_for_base(newest, *overflows).await?;
+    let if_full = archive.space.overflowed(*overflows);
+    let saved = archive.archiver.source.save_base(archive.member.get()).await;
+    match &saved {
+        Ok(_) => *overflows = BaseOverflows::default(),
+        Err(cause) if cause.is::<StoreFull>() => *overflows = if_full,
+        Err(_) => {}
+    }
+    saved.map_err(ArchiverError::Base)
 }
 
 /// Waits until the log has reached a new base, and that is read back. Returns whether the newest state can be restored then.

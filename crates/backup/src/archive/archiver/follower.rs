@@ -415,11 +415,18 @@ impl<'a> FollowedLog<'a> {
 
     /// Uploads the complete objects, and reads each back.
     async fn upload(&mut self) -> Result<(), ArchiverError> {
-        let Archive { archiver, reader, stored, .. } = &*self.archive;
+        let Archive { archiver, reader, stored, space, .. } = &*self.archive;
+        if let Some(limits) = space.limits.get() {
+            // Space is made for whole objects, so one must not be large compared with the budget.
+            self.cutter.limit_objects(limits.headroom_bytes());
+        }
         while let Some((object, content)) = self.cutter.ready.front().cloned() {
             let item = Item::Log(object);
             let bytes = content.len() as u64;
-            let file = archiver.store.put(reader.path(&item), content).await?;
+            self.archive.make_room_for_upload(bytes).await;
+            let put = archiver.store.put(reader.path(&item), content).await;
+            let file = put.inspect_err(|_| self.archive.retry_upload())?;
+            self.archive.count_upload(bytes);
             self.cutter.ready.pop_front();
             reader.add(item.clone(), &file);
             stored.set(Some((object.timeline.number, object.last)));

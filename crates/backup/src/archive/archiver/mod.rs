@@ -2,12 +2,13 @@
 //!
 //! It has no state but the store, so it may be killed at any step, and two may run at once. Three tasks share one catalog, so
 //! that a slow one never holds up another: [`follower`] uploads the log, [`auditor`] lists, reads back and prunes, and
-//! [`bases`] takes the base backups.
+//! [`bases`] takes the base backups. Only under a budget may the two that write have to wait for the auditor; see [`space`].
 
 mod auditor;
 mod bases;
 mod follower;
 mod report;
+mod space;
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -20,6 +21,7 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 
 use self::follower::Follower;
 pub use self::report::{ArchiverError, ArchiverEvent, StopError};
+use self::space::SpaceLedger;
 use super::bugs::ArchiveBug;
 use super::catalog::Item;
 use super::entry_id::EntryId;
@@ -46,6 +48,9 @@ pub struct ArchiveSchedule {
     pub base_interval: Duration,
     /// How far back the archive stays restorable; `None` keeps everything.
     pub keep_for: Option<Duration>,
+    /// The oldest states go early, to keep the archive within this size and within the store's free space. With `None`, only
+    /// their age counts.
+    pub bytes_max: Option<u64>,
 }
 
 /// An archiver that has not contacted anything yet.
@@ -132,6 +137,7 @@ struct Archive<'a> {
     wants_base: Cell<bool>,
     /// Whether this process has taken a base since retention last ran.
     has_new_base: Cell<bool>,
+    space: SpaceLedger,
 }
 
 impl<'a> Archive<'a> {
@@ -150,6 +156,7 @@ impl<'a> Archive<'a> {
             wants_audit: Cell::default(),
             wants_base: Cell::default(),
             has_new_base: Cell::default(),
+            space: SpaceLedger::default(),
         }
     }
 

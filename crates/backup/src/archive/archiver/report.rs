@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::RestorableWindow;
 use crate::archive::ports::{FailureCause, StoreFailure};
+use crate::kv::internal::WallTime;
 use crate::replica::snapshot::file::About;
 use crate::types::{ClusterId, LogIndex, Revision};
 
@@ -35,6 +36,10 @@ pub enum ArchiverEvent<'a> {
     BaseSaved(&'a About),
     /// Old heartbeats stay, because the store refuses to remove them. Nothing else was to be removed.
     HeartbeatsStay(&'a StoreFailure),
+    /// The oldest states were removed for space, before their time. The earliest that stays is that of `from`.
+    Shortened { from: WallTime, budget_bytes: u64 },
+    /// Files of another cluster were removed for space: its oldest states, or all that was left.
+    OtherClusterEvicted { cluster_id: ClusterId, is_gone: bool, budget_bytes: u64 },
 }
 
 /// A failure after which the archiver tries again.
@@ -61,6 +66,18 @@ pub enum ArchiverError {
     /// Retention has failed.
     #[error("cannot remove old objects: {0}")]
     Prune(StoreFailure),
+    /// The route to the newest state and the base that is to replace it do not fit in the budget.
+    #[error(
+        "the archive is too small: the newest base backup, its log and the next base need {needed_bytes} bytes, but \
+         --max-bytes and the volume allow {budget_bytes}. Give it more space"
+    )]
+    BudgetTooSmall { needed_bytes: u64, budget_bytes: u64 },
+    /// A base is due, and cannot be written.
+    #[error(
+        "no room for a base backup: it needs about {needed_bytes} bytes, and the archive's volume has {free_bytes} left. \
+         Enlarge the volume"
+    )]
+    NoRoomForBase { needed_bytes: u64, free_bytes: u64 },
 }
 
 /// Why an archiver that was stopped cannot vouch for the archive.

@@ -52,6 +52,8 @@ pub(in crate::archive) struct Cutter {
     /// The object that is being filled. Its last entry is the last one received.
     open: LogObject,
     pages: Vec<u8>,
+    /// The object is closed with the page that reaches this size.
+    object_bytes: usize,
     /// Complete objects, in the order in which to upload them.
     pub(in crate::archive) ready: VecDeque<(LogObject, Bytes)>,
     /// The time of the last batch, and whether it is doubtful.
@@ -88,6 +90,7 @@ impl Cutter {
                 written: None,
             },
             pages: Vec::new(),
+            object_bytes: OBJECT_BYTES,
             ready: VecDeque::new(),
             batch: None,
             ends_in_batch: true,
@@ -97,6 +100,11 @@ impl Cutter {
             idle_from: None,
             leader_offset_micros: 0,
         }
+    }
+
+    /// Closes objects at this size, if it is below the usual one.
+    pub(in crate::archive) fn limit_objects(&mut self, bytes: u64) {
+        self.object_bytes = usize::try_from(bytes).map_or(OBJECT_BYTES, |bytes| bytes.min(OBJECT_BYTES));
     }
 
     pub(in crate::archive) fn timeline(&self) -> Timeline {
@@ -114,6 +122,7 @@ impl Cutter {
             let ready = std::mem::take(&mut self.ready);
             *self = Self {
                 ready,
+                object_bytes: self.object_bytes,
                 complete: self.complete,
                 not_before: self.not_before,
                 ..Self::new(self.open.timeline, EntryId::unknown(index), self.open.revision, now)
@@ -162,7 +171,7 @@ impl Cutter {
             at += 1;
         }
         self.append(&page, barrier, now);
-        if self.pages.len() >= OBJECT_BYTES {
+        if self.pages.len() >= self.object_bytes {
             self.close(now);
         }
     }

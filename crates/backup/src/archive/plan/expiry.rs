@@ -102,6 +102,13 @@ impl KeptPeriod {
     }
 }
 
+/// Returns what neither `first` nor the route to any later state needs, however young it is.
+pub(in crate::archive) fn preceding(catalog: &Catalog, first: &Route) -> Vec<Item> {
+    let end_of_time = WallTime(u64::MAX);
+    KeptPeriod { keep_for: Duration::ZERO, own_now: end_of_time, cluster_now: end_of_time }
+        .expired(catalog, first)
+}
+
 /// Whether a backup is the base of `first`, or may be that of a later state.
 fn is_needed(catalog: &Catalog, first: &Route, base: &Base) -> bool {
     if base.id == first.base.id {

@@ -93,6 +93,7 @@ impl ArchiveSetup {
             interval: Duration::from_millis(random.pick(&[300, 600, 1_500])),
             base_interval: Duration::from_secs(random.pick(&[3, 6, 20])),
             keep_for: random.pick(&[None, Some(2), Some(5), Some(10)]).map(Duration::from_secs),
+            bytes_max: None,
         };
         Self {
             schedule,

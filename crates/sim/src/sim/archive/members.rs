@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use kuberaft_backup::internal::{
     ArchiveSource, ArchiveStore, Backup, FailureCause, LogEnd, MemberPages, MemberRequest,
@@ -154,6 +155,10 @@ impl ArchiveSource for SimMembers<'_> {
             Ok(stream::unfold((Connection::open(&self.world, member).await, from, true), next).boxed_local())
         }
         .boxed_local()
+    }
+
+    fn state_bytes(&self, _: usize) -> LocalBoxFuture<'_, Option<u64>> {
+        async { None }.boxed_local()
     }
 
     fn save_base(&self, member: usize) -> MemberRequest<'_, About> {

@@ -154,6 +154,22 @@ impl ArchiveStore for SimStore {
         })
     }
 
+    fn folders(&self, folder: String) -> StoreRequest<'_, Vec<String>> {
+        self.request(folder, |store, folder| {
+            let below = store.files.keys().filter_map(|path| path.strip_prefix(folder)?.strip_prefix('/'));
+            let mut names: Vec<String> =
+                below.filter_map(|path| Some(path.split_once('/')?.0.to_owned())).collect();
+            names.dedup();
+            Ok(names)
+        })
+    }
+
+    fn free_bytes(&self) -> StoreRequest<'_, Option<u64>> {
+        self.request(String::new(), |store, _| {
+            Ok(store.capacity.map(|capacity| capacity.saturating_sub(store.bytes()) as u64))
+        })
+    }
+
     fn get(&self, path: String) -> StoreRequest<'_, Bytes> {
         self.request(path, |store, path| store.read(path))
     }
