@@ -1,9 +1,18 @@
+{{/*
+"true" if `helm upgrade --reuse-values` has replaced this chart's defaults with those of a chart without applications. `app` is then
+missing although nobody has removed it. No single value shows that, because a user may set any new one, or remove it with null.
+*/}}
+{{- define "kuberaft.applications.hasOldDefaults" -}}
+{{- $hasNew := list (hasKey .Values.tls "dnsNames") (hasKey .Values.tls "clusterDomain") (hasKey .Values.restore "claim") }}
+{{- $hasOld := hasKey (default dict .Values.auth) "adminSecretName" }}
+{{- if or (not (has true $hasNew)) (and $hasOld (has false $hasNew)) }}true{{ end }}
+{{- end }}
+
 {{/* The applications, with their defaults filled in, as a JSON list. */}}
 {{- define "kuberaft.applications" -}}
 {{- $given := deepCopy (default dict .Values.applications) }}
 {{- $default := dict "prefix" "" }}
-{{- /* `helm upgrade --reuse-values` from a chart without applications hides this chart's defaults, tls.dnsNames among them. */}}
-{{- if not (or (hasKey .Values.tls "dnsNames") (hasKey $given "app")) }}
+{{- if and (include "kuberaft.applications.hasOldDefaults" .) (not (hasKey $given "app")) }}
 {{- $_ := set $given "app" $default }}
 {{- end }}
 {{- $users := dict }}
