@@ -41,6 +41,30 @@ spec:
     # than the peer port if that has no TLS.
     - ports: [{ port: 15008 }]
 ---
+# Source: kuberaft/templates/networkpolicy.yaml
+# The archiver serves only metrics. The members' policy admits it to the client port, like every pod of the release.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: kv-kuberaft-archive
+  namespace: default
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+    app.kubernetes.io/component: archive
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: kuberaft
+      app.kubernetes.io/instance: "kv"
+      app.kubernetes.io/component: archive
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: ops }, { port: 15008 }]
+---
 # Source: kuberaft/templates/pdb.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -76,6 +100,66 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: kuberaft-0.2.0
 ---
+# Source: kuberaft/templates/applications.yaml
+# The leader adds the CA's certificate and the password, so that neither is in Helm's records or in Git.
+apiVersion: v1
+kind: Secret
+type: Opaque
+metadata:
+  name: "kv-kuberaft-app"
+  namespace: "default"
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+    app.kubernetes.io/component: application
+data:
+  ETCDCTL_CACERT: "L3Zhci9ydW4va3ViZXJhZnQvY2EuY3J0"
+  ETCDCTL_ENDPOINTS: "aHR0cHM6Ly9rdi1rdWJlcmFmdC5kZWZhdWx0LnN2YzoyMzc5"
+  ETCDCTL_USER: "YXBw"
+  KUBERAFT_ENDPOINTS: "aHR0cHM6Ly9rdi1rdWJlcmFmdC5kZWZhdWx0LnN2YzoyMzc5"
+  KUBERAFT_PASSWORD_FILE: "L3Zhci9ydW4va3ViZXJhZnQvcGFzc3dvcmQ="
+  KUBERAFT_TLS_CA: "L3Zhci9ydW4va3ViZXJhZnQvY2EuY3J0"
+  KUBERAFT_USER: "YXBw"
+  endpoints: "aHR0cHM6Ly9rdi1rdWJlcmFmdC5kZWZhdWx0LnN2YzoyMzc5"
+  username: "YXBw"
+---
+# Source: kuberaft/templates/credentials.yaml
+# The CA's certificate and a credential of root, for the release's Jobs and for `--kube`.
+# Rendered without data, so that no upgrade changes what the members have put in.
+apiVersion: v1
+kind: Secret
+type: Opaque
+metadata:
+  name: kv-kuberaft-administrator
+  namespace: default
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+    app.kubernetes.io/component: administrator
+---
+# Source: kuberaft/templates/credentials.yaml
+# The CA with its key, and the generated passwords. Each member keeps a copy on its volume, from which a reinstall restores it.
+# Rendered without data, so that no upgrade changes what the members have put in.
+apiVersion: v1
+kind: Secret
+type: Opaque
+metadata:
+  name: kv-kuberaft-credentials
+  namespace: default
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+    app.kubernetes.io/component: credentials
+---
 # Source: kuberaft/templates/peer-secret.yaml
 # Filled once, by the first member. Rendered without data, so that no upgrade changes what is in it. A release that is
 # installed again over kept volumes fills a new one: no data depends on it.
@@ -93,6 +177,25 @@ metadata:
     helm.sh/chart: kuberaft-0.2.0
     app.kubernetes.io/component: peer-secret
 ---
+# Source: kuberaft/templates/auth.yaml
+# The leader applies it within seconds of a change; no pod restarts.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: kv-kuberaft-access
+  namespace: default
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+data:
+  access.yaml: |
+    {}
+  applications.json: |
+    [{"isDefault":true,"name":"app","namespace":"default","prefix":"","secretName":"kv-kuberaft-app"}]
+---
 # Source: kuberaft/templates/latch.yaml
 # Filled once, by the members, with the id of the cluster that they form. Not to be edited: it keeps a second cluster
 # from being formed over lost volumes.
@@ -108,6 +211,50 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: kuberaft-0.2.0
     app.kubernetes.io/component: latch
+---
+# Source: kuberaft/templates/restore.yaml
+# `kuberaft restore-release` creates this pod, so that nobody has to write it in an emergency.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: kv-kuberaft-restore
+  namespace: default
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+    app.kubernetes.io/component: restore
+data:
+  pod.json: |
+    {"apiVersion":"v1","kind":"Pod","metadata":{"annotations":{"linkerd.io/inject":"disabled"},"labels":{"app.kubernetes.io/component":"restore","app.kubernetes.io/part-of":"kv","sidecar.istio.io/inject":"false"},"name":"kv-kuberaft-restore"},"spec":{"affinity":{},"automountServiceAccountToken":false,"containers":[{"args":["snapshot","restore","/restored","--data-dir=/var/lib/kuberaft/data","--name=kv-kuberaft-0","--output=json"],"env":[],"image":"ghcr.io/kuberaft/kuberaft:0.2.0","imagePullPolicy":"IfNotPresent","name":"restore","resources":{"limits":{"memory":"1Gi"},"requests":{"cpu":"100m","memory":"256Mi"}},"securityContext":{"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true},"volumeMounts":[{"mountPath":"/var/lib/kuberaft","name":"data"},{"mountPath":"/restored","name":"restored","readOnly":true}]}],"enableServiceLinks":false,"imagePullSecrets":[],"nodeSelector":{},"restartPolicy":"Never","securityContext":{"fsGroup":65532,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":65532,"runAsNonRoot":true,"runAsUser":65532,"seccompProfile":{"type":"RuntimeDefault"}},"tolerations":[],"volumes":[{"name":"data","persistentVolumeClaim":{"claimName":"data-kv-kuberaft-0"}},{"name":"restored","persistentVolumeClaim":{"claimName":"kv-kuberaft-archive"}}]}}
+---
+# Source: kuberaft/templates/archive.yaml
+# Kept when the release is uninstalled: that is what backups are for.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: kv-kuberaft-archive
+  namespace: default
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+    app.kubernetes.io/component: archive
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  accessModes:
+    - ReadWriteOnce
+  resources:
+    requests:
+      storage: 10Gi
 ---
 # Source: kuberaft/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -178,8 +325,12 @@ rules:
     verbs: [get, patch]
   - apiGroups: [""]
     resources: [secrets]
-    resourceNames: [kv-kuberaft-peer]
+    resourceNames: ["kv-kuberaft-credentials","kv-kuberaft-administrator","kv-kuberaft-peer","kv-kuberaft-app"]
     verbs: [get, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [kv-kuberaft-access]
+    verbs: [get]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
@@ -207,6 +358,29 @@ subjects:
   - kind: ServiceAccount
     name: kv-kuberaft
     namespace: default
+---
+# Source: kuberaft/templates/archive.yaml
+# For Prometheus.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kv-kuberaft-archive
+  namespace: default
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+    app.kubernetes.io/component: archive
+spec:
+  clusterIP: None
+  selector:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/component: archive
+  ports:
+    - { name: ops, port: 7002, targetPort: ops, appProtocol: http }
 ---
 # Source: kuberaft/templates/services.yaml
 # Members find each other here, ready or not: they must talk to get ready.
@@ -289,6 +463,120 @@ spec:
     - { name: client, port: 7001, targetPort: client }
     - { name: etcd, port: 2379, targetPort: etcd }
 ---
+# Source: kuberaft/templates/archive.yaml
+# Follows the log through the client Service, so that members need no credentials for the store.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: kv-kuberaft-archive
+  namespace: default
+  labels:
+    app.kubernetes.io/name: kuberaft
+    app.kubernetes.io/instance: "kv"
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: kuberaft-0.2.0
+    app.kubernetes.io/component: archive
+spec:
+  replicas: 1
+  strategy:
+    # The volume may attach to only one node.
+    type: Recreate
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: kuberaft
+      app.kubernetes.io/instance: "kv"
+      app.kubernetes.io/component: archive
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: "kv"
+        app.kubernetes.io/component: archive
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # After SIGTERM, catching up takes up to 10 s, and the last upload waits 30 s for a silent store.
+      terminationGracePeriodSeconds: 60
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: archive
+          image: ghcr.io/kuberaft/kuberaft:0.2.0
+          imagePullPolicy: IfNotPresent
+          args:
+            - archive
+            - "--to=/archive"
+            - --interval=5s
+            - --base-interval=24h
+            - --keep-for=168h
+            # The rest is for the file system.
+            - --max-bytes=9437184KiB
+            - --metrics-addr=[::]:7002
+            - --endpoints=https://kv-kuberaft:7001
+          env:
+            - name: KUBERAFT_PEER_SECRET_FILE
+              value: /etc/kuberaft/administrator/secret
+            - name: KUBERAFT_TLS_CA
+              value: /etc/kuberaft/administrator/ca.crt
+          ports:
+            - name: ops
+              containerPort: 7002
+          # The port opens once the flags and the key are accepted. Alerts, not probes, report an archive that falls behind.
+          readinessProbe:
+            httpGet: { path: /metrics, port: ops }
+            periodSeconds: 2
+            timeoutSeconds: 5
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 128Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          volumeMounts:
+            - mountPath: /archive
+              name: archive
+            - mountPath: /etc/kuberaft/administrator
+              name: administrator
+              readOnly: true
+      affinity:
+        # So that a lost node does not take a member's volume and the archive.
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: kuberaft
+                    app.kubernetes.io/instance: "kv"
+                    app.kubernetes.io/component: member
+      volumes:
+        - name: archive
+          persistentVolumeClaim:
+            claimName: kv-kuberaft-archive
+        - name: administrator
+          secret:
+            defaultMode: 288
+            items:
+            - key: secret
+              path: secret
+            - key: ca.crt
+              path: ca.crt
+            secretName: kv-kuberaft-administrator
+---
 # Source: kuberaft/templates/statefulset.yaml
 apiVersion: apps/v1
 kind: StatefulSet
@@ -304,6 +592,7 @@ metadata:
     app.kubernetes.io/component: member
   annotations:
     kuberaft.io/chart-replica-count: "3"
+    kuberaft.io/claims: '{"archive":""}'
 spec:
   replicas: 3
   serviceName: kv-kuberaft-peers
@@ -376,6 +665,8 @@ spec:
               value: /var/lib/kuberaft/data
             - name: KUBERAFT_CLIENT_ADDR
               value: '[::]:7001'
+            - name: KUBERAFT_ADVERTISE_CLIENT_ADDR
+              value: $(KUBERAFT_NAME).kv-kuberaft-peers.default.svc:7001
             - name: KUBERAFT_PEER_ADDR
               value: '[::]:7000'
             - name: KUBERAFT_OPS_ADDR
@@ -386,6 +677,8 @@ spec:
               value: 5s
             - name: KUBERAFT_ALLOWED_HOSTS
               value: kv-kuberaft.default,kv-kuberaft-peers.default,kv-kuberaft-leader.default,*.kv-kuberaft-peers,*.kv-kuberaft-peers.default
+            - name: KUBERAFT_LOG_RETENTION_BYTES
+              value: 256MiB
             - name: KUBERAFT_CPUS
               valueFrom:
                 resourceFieldRef:
@@ -393,10 +686,16 @@ spec:
                   resource: requests.cpu
             - name: KUBERAFT_LOG_FORMAT
               value: json
+            - name: KUBERAFT_AUTH_CONFIGMAP
+              value: kv-kuberaft-access
+            - name: KUBERAFT_KUBE_CREDENTIALS
+              value: kv-kuberaft-credentials
             - name: KUBERAFT_SERVICE_ACCOUNT_AUDIENCE
               value: kv-kuberaft.default
             - name: KUBERAFT_KUBE_PEER_SECRET
               value: kv-kuberaft-peer
+            - name: KUBERAFT_KUBE_TLS_NAMES
+              value: kv-kuberaft,kv-kuberaft.default,kv-kuberaft.default.svc,kv-kuberaft.default.svc.cluster.local,kv-kuberaft-leader,kv-kuberaft-leader.default,kv-kuberaft-leader.default.svc,kv-kuberaft-leader.default.svc.cluster.local,kv-kuberaft-peers,kv-kuberaft-peers.default,kv-kuberaft-peers.default.svc,kv-kuberaft-peers.default.svc.cluster.local,*.kv-kuberaft-peers.default,*.kv-kuberaft-peers.default.svc,*.kv-kuberaft-peers.default.svc.cluster.local,localhost,127.0.0.1,::1,$(KUBERAFT_POD_IP)
           ports:
             - name: client
               containerPort: 7001

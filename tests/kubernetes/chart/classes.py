@@ -26,8 +26,8 @@ def without_immediate(given, path=""):
         name = path + key
         if name not in CLASSES and isinstance(value, dict):
             kept[key] = without_immediate(value, name + ".")
-        # The first two switch on what other values depend on, and the last is required by one.
-        elif CLASSES.get(name) != "at once" or name in ("backup.enabled", "auth.adminSecretName", "httpRoute.parentRefs"):
+        # The first switches on what other values depend on, and the second is required by one.
+        elif CLASSES.get(name) != "at once" or name in ("backup.enabled", "httpRoute.parentRefs"):
             kept[key] = value
     return kept
 

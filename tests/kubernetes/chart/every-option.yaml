@@ -10,8 +10,10 @@ extraEnv: [{ name: RUST_BACKTRACE, value: "1" }]
 ports: { client: 8001, peer: 8000, ops: 8002, etcd: 8003 }
 allowedHosts: [kv.example.com]
 adminAccess: network
+applications: { shop: { namespace: shop, maxBytes: 1GiB } }
 tls:
   enabled: true
+  dnsNames: [store.example.org]
   secretName: both
   client: { enabled: true, secretName: for-clients, requireCertificate: true }
   peer: { mode: certManager, secretName: for-peers, allowedName: members.example.org }

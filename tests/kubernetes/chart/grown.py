@@ -11,11 +11,15 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from scaled import ROOT, Failed, Release, api_server, output, script, tool
+from scaled import Failed, Release, api_server, output, released_chart, script, tool
 
 COMPONENTS = ("backup", "archive")
 # The charts from 0.1.1 on. That of 0.1.2 creates the claims with a hook.
 RELEASED = ("63e98ed1", "f7ae5c32", "30c8a0f1", "93a10ea7")
+# The last chart that has no archive by default.
+WITHOUT_ARCHIVE = "93a10ea7"
+# An open release of these charts must choose before it is upgraded.
+OPEN = "auth.enabled=false"
 CLASS = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "elastic"},
          "provisioner": "example.org/none", "allowVolumeExpansion": True}
 PROTECTION = {"helm.sh/resource-policy": "keep", "kustomize.toolkit.fluxcd.io/prune": "disabled",
@@ -100,6 +104,19 @@ def check_released(release: Release) -> None:
     claims.expect(release.rollback(2), "new", "10Gi")
 
 
+def check_implied(release: Release) -> None:
+    """The default archive's claim is like a member's. A rollback leaves it behind, and the next upgrade takes it back."""
+    found = []
+    for tag in ("new", "again"):
+        release.expect(release.upgrade("--reset-then-reuse-values", f"--set=image.tag={tag}"), 3, tag)
+        release.expect(release.rollback(1), 3, "good")
+        claim = json.loads(output(release.kubectl, "get", "pvc", f"{release.name}-kuberaft-archive", "--output=json"))
+        spec = claim["spec"]
+        found.append((claim["metadata"]["uid"], spec["storageClassName"], spec["resources"]["requests"]["storage"]))
+    if found != [(found[0][0], "elastic", "2Gi")] * 2:
+        raise Failed(f"the default archive has the claims {found}")
+
+
 def check_unused(release: Release) -> None:
     """Claims that are out of use keep their protection, outlast the StatefulSet, and stay deleted."""
     claims = Claims(release)
@@ -133,9 +150,10 @@ def main() -> None:
             check_rollbacks(Release(helm, kubectl, f"{name}-no-hooks", f"--set={ENABLED}", "--no-hooks"))
             check_unused(Release(helm, kubectl, f"{name}-unused", f"--set={ENABLED}"))
             for commit in RELEASED:
-                chart = str(Path(f"{commit}.tgz").resolve())
-                output("git", "-C", str(ROOT), "archive", f"--output={chart}", f"{commit}:charts")
-                check_released(Release(helm, kubectl, f"{name}-{commit}", f"--set={ENABLED}", chart=chart))
+                chart = released_chart(commit)
+                check_released(Release(helm, kubectl, f"{name}-{commit}", f"--set={ENABLED},{OPEN}", chart=chart))
+            elastic = f"--set=persistence.storageClassName=elastic,persistence.size=2Gi,{OPEN}"
+            check_implied(Release(helm, kubectl, f"{name}-implied", elastic, chart=released_chart(WITHOUT_ARCHIVE)))
             print(f"ok: {name} keeps the claims through upgrades, rollbacks and growth", flush=True)
 
 

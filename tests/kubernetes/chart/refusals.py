@@ -8,16 +8,19 @@ Uses an API server without controllers, like scaled.py. The test creates the pod
 
 import json
 import re
+import shutil
 from pathlib import Path
 
 from peer_secrets import peer_secrets
-from scaled import Failed, Release, api_server, output, script, tool
+from scaled import CHART, Failed, Release, api_server, output, released_chart, script, tool
 
+# Chart 0.1.4, the last one whose default is open.
+OPEN_BY_DEFAULT = "93a10ea7"
 REFUSED = {
     "ports.peer=7100": "ports.peer changes from 7000 to 7100",
     "config.KUBERAFT_PEER_ADDR=0.0.0.0:7100": "ports.peer changes",
-    "tls.peer.secretName=first,adminAccess=network": "tls.peer.mode changes from auto to certificates",
-    "upgrade.partition=2,auth.enabled=true": "auth.enabled cannot be tried",
+    "tls.peer.secretName=first": "tls.peer.mode changes from auto to certificates",
+    "upgrade.partition=2,auth.enabled=false": "auth.enabled cannot be tried",
     "upgrade.partition=2,tls.enabled=true,tls.selfSigned.enabled=true": "tls.enabled cannot be tried",
     "upgrade.partition=2,ports.client=8001": "ports.client cannot be tried",
     "valueBytesMax=4MiB": "requestBytesMax must be larger",
@@ -83,6 +86,38 @@ def check_old_program(release):
     expect_refusal(release, "image.tag=next,upgrade.partition=2", "would ignore upgrade.partition")
 
 
+def check_open(release):
+    """An open release is neither closed nor left open without a choice."""
+    start_pods(release)
+    for choice in ("auth.enabled=false", "auth.enabled=true"):
+        expect_refusal(release, "image.tag=next", choice)
+    release.expect(release.set("image.tag=open,auth.enabled=false"), 3, "open")
+    output(release.kubectl, "get", "secret", f"{release.name}-kuberaft-app")
+    expect_refusal(release, "auth.enabled=null", "skipChecks.access")
+    release.expect(release.set("image.tag=closed,auth.enabled=true"), 3, "closed")
+    release.expect(release.upgrade("--set=image.tag=default"), 3, "default")
+
+
+def check_closed(release):
+    start_pods(release)
+    release.expect(release.set("image.tag=next,upgrade.partition=2"), 3, "next")
+
+
+def check_second_store(helm, kubectl, name):
+    """A parent chart enables a store next to that of its application, which is no rename."""
+    parent = Path(name).resolve()
+    for place in ("charts/app/charts/kuberaft", "charts/kuberaft"):
+        shutil.copytree(CHART, parent / place)
+    about = {"apiVersion": "v2", "version": "1.0.0"}
+    dependencies = [{"name": "app", "version": "*"}, {"name": "kuberaft", "version": "*", "condition": "second"}]
+    (parent / "Chart.yaml").write_text(json.dumps(about | {"name": "parent", "dependencies": dependencies}))
+    (parent / "charts/app/Chart.yaml").write_text(json.dumps(about | {"name": "app"}))
+    (parent / "charts/app/values.yaml").write_text(json.dumps({"kuberaft": {"nameOverride": "first"}}))
+    output(helm, "install", name, parent, "--no-hooks", "--set=second=false")
+    output(helm, "upgrade", name, parent, "--no-hooks", "--set=second=true")
+    output(kubectl, "get", "statefulset", f"{name}-first", f"{name}-kuberaft")
+
+
 def check_missing_account(release):
     for account, is_warned in (("absent", True), ("present", False)):
         notes = output(*release.set(f"serviceAccount.create=false,serviceAccount.name={account}"))
@@ -115,15 +150,19 @@ def main():
         for name, files in peer_secrets().items():
             literals = [f"--from-literal={key}={text}" for key, text in files.items()]
             output(kubectl, "create", "secret", "generic", name, *literals)
+        released = released_chart(OPEN_BY_DEFAULT)
         for name, helm in helms.items():
             backups = "--set=backup.enabled=true,backup.persistence.storageClassName=slow"
             check_refusals(Release(helm, kubectl, f"{name}-refused", backups))
             check_trust(Release(helm, kubectl, f"{name}-trust", "--set=tls.peer.secretName=first"))
-            check_old_program(Release(helm, kubectl, f"{name}-old", "--set=image.tag=0.1.2"))
+            check_old_program(Release(helm, kubectl, f"{name}-old", "--set=image.tag=0.1.2,auth.enabled=false", chart=released))
+            check_open(Release(helm, kubectl, f"{name}-open", chart=released))
+            check_closed(Release(helm, kubectl, f"{name}-closed", "--set=auth.enabled=true", chart=released))
+            check_second_store(helm, kubectl, f"{name}-parent")
             check_missing_account(Release(helm, kubectl, f"{name}-account"))
             secured = "--set=auth.tokenReview=true,tls.enabled=true,tls.selfSigned.enabled=true"
             check_old_pods_keep_what_they_need(Release(helm, kubectl, f"{name}-kept", secured))
-            print(f"ok: {name} refuses {len(REFUSED) + 4} changes by default, and keeps what old pods need", flush=True)
+            print(f"ok: {name} refuses {len(REFUSED) + 6} changes by default, and keeps what old pods need", flush=True)
 
 
 if __name__ == "__main__":

@@ -18,7 +18,8 @@ RELEASED = ("d7f9d58", "c044eec", "68e99d8", "542dbfd", "63e98ed1", "f7ae5c32", 
 WAYS = {"plain": [], "bare": ["--no-hooks"]}
 # No later chart renders with the defaults of the first, so it is upgraded only as the manual says.
 NOT_REUSABLE = RELEASED[0]
-KEEPS_ROLE = "f7ae5c32"
+# The upgrade step for a release without authentication, and for adminAccess=network.
+OPEN = "--set=auth.enabled=false"
 UPGRADES = ("--reuse-values", "--reset-then-reuse-values")
 
 
@@ -31,6 +32,8 @@ def check_values(helm, folder, tests):
         below = re.match(r"# On top of: (.*)", file.read_text())
         given = [options / f"{name}.yaml" for name in below[1].split(", ")] if below else []
         flags = ["--kube-version=1.34.0", *(f"--values={each}" for each in [*given, file])]
+        if any(re.search(r"(?m)^adminAccess: network", each.read_text()) for each in [*given, file]):
+            flags.append(OPEN)
         output(helm, "template", "kv", CHART, *flags)
         if folder.name != NOT_REUSABLE:
             output(helm, "template", "kv", reused, "--is-upgrade", *flags)
@@ -49,13 +52,11 @@ def check_helm(helm, kubectl, folder):
         name = f"{Path(helm).name}-{folder.name}-{way}"
         release = Release(helm, kubectl, name, "--set=backup.enabled=true", *flags, chart=str(folder / "charts/kuberaft"))
         reuse = UPGRADES[1] if folder.name == NOT_REUSABLE else upgrade
-        release.expect(release.upgrade(reuse, "--set=image.tag=new", *flags), 3, "new")
+        release.expect(release.upgrade(reuse, "--set=image.tag=new", OPEN, *flags), 3, "new")
         output(kubectl, "get", "pvc", f"{name}-kuberaft-backup")
-        # The members of 0.1.2 keep their group for one upgrade. The role `admin` can grant only the core one.
-        expect_event_groups(release, ["events.k8s.io"] if folder.name == KEEPS_ROLE else [""])
-        if folder.name == KEEPS_ROLE:
-            release.expect(release.upgrade(reuse, "--set=image.tag=newer", *flags), 3, "newer")
-            expect_event_groups(release, [""])
+        output(kubectl, "get", "secret", f"{name}-kuberaft-app")
+        # The role `admin` can grant only the core group.
+        expect_event_groups(release, [""])
         release.expect([*release.rollback(1), *flags], 3, "good")
 
 

@@ -24,6 +24,7 @@ import sys
 import tempfile
 import textwrap
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import yaml
 
@@ -35,6 +36,8 @@ GOLDEN = os.path.join(HERE, "golden")
 KUBE_OLDEST = (1, 30)
 KUBE_RENDERED = "1.34.0"
 ABSENT = object()
+# Parsing in Python takes longer than Helm needs to render.
+LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 # No package has the types of these APIs.
 UNKNOWN_GROUPS = ("gateway.networking.k8s.io", "argoproj.io")
 
@@ -80,7 +83,7 @@ def helm_template(helm, *arguments, chart=CHART, kube=KUBE_RENDERED):
     done = subprocess.run(words, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise SystemExit(f"{' '.join(words)}: {done.stderr.strip()}")
-    return [document for document in yaml.safe_load_all(done.stdout) if document]
+    return [document for document in yaml.load_all(done.stdout, LOADER) if document]
 
 
 def named(documents):
@@ -132,6 +135,8 @@ def without_noise(value):
                 cleaned[key] = known[key][1]
             elif re.fullmatch(r"kuberaft(-[0-9a-f]{12})?\.json", key):
                 cleaned[key] = dashboard_or(inner)
+            elif key == "pod.json":
+                cleaned[key] = without_noise(json.loads(inner))
             elif key in ("ca.crt", "tls.crt", "tls.key"):
                 cleaned[key] = f"<{base64.b64decode(inner).decode().splitlines()[-1].strip('-').removeprefix('END ')}>"
             elif key == "kuberaft.io/not-after":
@@ -379,6 +384,12 @@ def pod_templates(documents):
             yield key, template["metadata"]["labels"], template["spec"]
 
 
+def with_restoring_pod(documents):
+    """Adds the pod that `kuberaft restore-release` creates from a ConfigMap."""
+    text = documents.get("ConfigMap *-restore", {}).get("data", {}).get("pod.json")
+    return documents | ({"Pod *-restore": json.loads(text)} if text else {})
+
+
 def check_pods(name, documents):
     """The restricted Pod Security Standard, and a read-only root."""
     for key, _, spec in pod_templates(documents):
@@ -416,8 +427,9 @@ def check_network_policy(name, documents):
                     return True
         return False
 
-    # The pod that binds the backups' claim connects to nothing.
-    pods = [(key, labels) for key, labels, _ in pod_templates(documents) if labels["app.kubernetes.io/component"] != "bind"]
+    # The pods that bind the backups' claim and that restore a volume connect to no member.
+    pods = [(key, labels) for key, labels, _ in pod_templates(documents)
+            if labels["app.kubernetes.io/component"] not in ("bind", "restore")]
     recover = read(os.path.join(ROOT, "docs", "repair/recovery.md")).partition("# recover.yaml")[2].partition("```")[0]
     recover = next(yaml.safe_load_all(textwrap.dedent("  " + recover)))
     # For another release than that of the page.
@@ -497,6 +509,11 @@ def check_rights(name, documents):
     passwords = sorted({user["passwordSecret"]["name"] for user in declared.get("users", []) if "passwordSecret" in user})
     variables = documents["StatefulSet *"]["spec"]["template"]["spec"]["containers"][0]["env"]
     reviews_tokens = {"name": "KUBERAFT_TOKEN_REVIEW", "value": "true"} in variables
+    # The Secrets that the members fill, by namespace.
+    filled = {"default": {f"{full_name}-credentials", f"{full_name}-administrator"}}
+    filled["default"] |= {each["value"] for each in variables if each["name"] == "KUBERAFT_KUBE_PEER_SECRET"}
+    for application in json.loads(documents["ConfigMap *-access"]["data"]["applications.json"]):
+        filled.setdefault(application["namespace"], set()).add(application["secretName"])
     for key, document in documents.items():
         is_for_reviews = reviews_tokens and document.get("roleRef", {}).get("name") == "system:auth-delegator"
         is_for_zones = "kuberaft.io/read-nodes" in documents["StatefulSet *"]["metadata"].get("annotations", {}) and (
@@ -506,16 +523,27 @@ def check_rights(name, documents):
             problem(f"{name}: {key} reaches beyond the namespace")
         for rule in document.get("rules", []) if document["kind"] == "Role" else []:
             resources, verbs = set(rule["resources"]), set(rule["verbs"])
-            secret = [f"{full_name}-peer"]
+            secrets = (set(rule.get("resourceNames", [])), verbs)
+            if key == "Role *-wait":
+                allowed = ({f"{full_name}-administrator"}, {"get"})
+            elif key == "Role *" or document["metadata"]["namespace"] != "default":
+                allowed = (filled[document["metadata"]["namespace"]], {"get", "patch"})
+            else:
+                allowed = None
             reads_passwords = passwords and verbs == {"get"} and sorted(rule.get("resourceNames", [])) == passwords
-            if "secrets" in resources and not reads_passwords and (verbs != {"get", "patch"} or rule.get("resourceNames") != secret):
-                problem(f"{name}: {key} reaches other Secrets than {secret}, or may more than read and fill it")
+            if "secrets" in resources and not reads_passwords and secrets != allowed:
+                problem(f"{name}: {key} has the Secrets and verbs {secrets}, expected {allowed}")
             if "*" in resources | verbs or {"pods/status", "pods/exec"} & resources:
                 problem(f"{name}: {key} may too much: {rule}")
             # A recovery scales the StatefulSet and creates pods. Its Role exists only while `recover.cluster` is set.
             recovery = ({"apiGroups": ["apps"], "resources": ["statefulsets"], "resourceNames": [full_name], "verbs": ["get", "patch"]},
                         {"apiGroups": [""], "resources": ["pods"], "verbs": ["create"]})
             if name == "recover" and key == "Role *-recover" and rule in recovery:
+                continue
+            # A restore also creates the first member's claim, and looks for the pod that has the source mounted.
+            restore = (*recovery, {"apiGroups": [""], "resources": ["persistentvolumeclaims"], "verbs": ["create"]},
+                       {"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]})
+            if name == "restore-claim" and key == "Role *-restore" and rule in restore:
                 continue
             watches_backups = "kuberaft.io/cron-jobs" in documents["StatefulSet *"]["metadata"].get("annotations", {})
             if watches_backups and key == "Role *" and rule == {"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "delete"]}:
@@ -576,7 +604,7 @@ def check_names_fit():
         arguments += ["--set", "backup.check.schedule=@daily,backup.enabled=true,backup.persistence.existingClaim=,waitJob.enabled=true"]
         for document in helm_template("helm", *arguments):
             name = document["metadata"]["name"]
-            longest = {"CronJob": 52, "StatefulSet": 52}.get(document["kind"], 63)
+            longest = {"CronJob": 52, "StatefulSet": 52, "Secret": 253, "Role": 253, "RoleBinding": 253}.get(document["kind"], 63)
             if len(name) > longest:
                 problem(f"{document['kind']} {name} has {len(name)} characters")
 
@@ -629,14 +657,14 @@ def check_notes(all_helms):
             ("replicaCount=5,maxMembers=3", "WARNING: only 3 of 5 pods"),
             ("tls.peer.mode=off", "WARNING: members do not authenticate each other"),
             ("tls.peer.enabled=false,networkPolicy.enabled=false", "No network policy keeps other pods off"),
-            ("adminAccess=network", "WARNING: everyone who reaches the client port may change members"),
+            ("auth.enabled=false,adminAccess=network", "WARNING: everyone who reaches the client port may change members"),
+            ("auth.enabled=false", "WARNING: every pod that reaches this release can read and delete all keys"),
+            ("tls.client.enabled=false", "WARNING: passwords and tokens cross the network unencrypted"),
         ):
             if warning in text or warning not in notes(helm, "--set", setting):
                 problem(f"{helm}: the notes with {setting} and they alone should say: {warning}")
-        secured = notes(helm, "--set", "tls.enabled=true,tls.secretName=x")
-        warning = "WARNING: clients are neither encrypted"
-        if warning not in text or warning in secured:
-            problem(f"{helm}: the notes without TLS, and they alone, should say: {warning}")
+        if "WARNING" in text:
+            problem(f"{helm}: the notes warn of the default values")
 
 
 # ---------------------------------------------------------------- all of it
@@ -651,11 +679,9 @@ def main():
     default = render(versions)
     plain = render(versions, "--skip-tests")
     # By the names of the options.
-    renderings = {(): default}
-    for name in names:
-        for one in (base(name), (*base(name), name)):
-            if one and one not in renderings:
-                renderings[one] = render(versions, *values(one))
+    stacks = list(dict.fromkeys(one for name in names for one in (base(name), (*base(name), name)) if one))
+    with ThreadPoolExecutor(2 * os.process_cpu_count()) as pool:
+        renderings = {(): default} | dict(zip(stacks, pool.map(lambda one: render(versions, *values(one)), stacks)))
 
     clean = {options: without_noise(documents) for options, documents in renderings.items()}
     compare("helm-test", golden(without_noise(plain), clean[()]), update)
@@ -669,14 +695,14 @@ def main():
     renderings = {", ".join(options) or "default": documents for options, documents in renderings.items()}
     renderings["every option"] = render(versions, *everything)
     renderings["k8s/kuberaft.yaml"] = named(list(yaml.safe_load_all(read(os.path.join(ROOT, "k8s", "kuberaft.yaml")))))
+    renderings = {name: with_restoring_pod(documents) for name, documents in renderings.items()}
     for name, documents in renderings.items():
         if name != "security-context":
             check_pods(name, documents)
         check_rights(name, documents)
         check_client_protocols(name, documents)
-    for name in ("default", "network-policy-from", "every option"):
-        check_network_policy(name, renderings[name])
-    for name in ("archive", "network-policy-from, archive, archive-monitoring", "every option"):
+    check_network_policy("network-policy-from", renderings["network-policy-from"])
+    for name in ("default", "archive", "network-policy-from, archive, archive-monitoring", "every option"):
         check_network_policy(name, renderings[name])
         check_archiver(name, renderings[name])
     check_revisions(versions)

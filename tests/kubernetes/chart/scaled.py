@@ -32,10 +32,17 @@ def api_server(kubectl: str) -> Iterator[None]:
     with Etcd(tool("etcd"), ["--unsafe-no-fsync"], count=1, has_sessions=False).running() as etcd, contextlib.chdir(etcd.folder):
         server = ApiServer(etcd.folder, etcd.clients)
         os.environ.update(KUBECONFIG=str(server.kubeconfig), KUBECACHEDIR=os.path.abspath("cache"))
-        etcd.processes.start("kube-apiserver", tool("kube-apiserver"), *server.flags)
+        etcd.processes.start("kube-apiserver", os.environ.get("KUBE_APISERVER") or tool("kube-apiserver"), *server.flags)
         until("the API server is ready", lambda: output(kubectl, "get", "--raw=/readyz"), 180, pause_s=0.5, retry=(Failed,),
               check=etcd.check, why=lambda: etcd.processes.log("kube-apiserver")[-2000:])
         yield
+
+
+def released_chart(commit: str) -> str:
+    """Returns the path of a commit's chart, which it puts into the current directory."""
+    path = str(Path(f"{commit}.tgz").resolve())
+    output("git", "-C", str(ROOT), "archive", f"--output={path}", f"{commit}:charts")
+    return path
 
 
 class Release:

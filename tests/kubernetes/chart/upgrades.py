@@ -90,7 +90,7 @@ def check_unused(helm, chart):
                  "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "7Gi"}}},
                  "status": {"phase": phase}}
         (chart / "one.json").write_text(json.dumps(claim))
-        found = helm_template(helm, "--is-upgrade", chart=str(chart))
+        found = helm_template(helm, "--is-upgrade", "--set=archive.enabled=false", chart=str(chart))
         claims = sum(each["kind"] == "PersistentVolumeClaim" for each in found)
         jobs = sum("-bind-" in each["metadata"]["name"] for each in found)
         if (claims, jobs) != (2 * has_claim, 2 * has_job):

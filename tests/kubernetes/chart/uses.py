@@ -21,10 +21,13 @@ ELASTIC = "backup.persistence.storageClassName=elastic,archive.persistence.stora
 USER = "auth.enabled=true,auth.users[0].name=root,auth.users[0].roles[0]=root,auth.users[0].passwordSecret.name=root"
 SELF_SIGNED = "tls.enabled=true,tls.selfSigned.enabled=true"
 OWN_ACCOUNT = "serviceAccount.create=false,serviceAccount.name=own"
+# An open release must choose before it is upgraded, so the scenes do that from the start. USER overrides it.
+OPEN = "auth.enabled=false"
+UNDECIDED = "root: install --set image.tag=good"
 
 
 def install(values: str = "", user: str = "root", verb: str = "install") -> str:
-    return f"{user}: {verb} --set {f'image.tag=good,{values}'.rstrip(',')}"
+    return f"{user}: {verb} --set {f'image.tag=good,{OPEN},{values}'.rstrip(',')}"
 
 
 def change(values: str, user: str = "root") -> str:
@@ -58,9 +61,9 @@ USES = {
     "backups move to another claim": undone(BOTH, "backup.persistence.existingClaim=a,archive.persistence.existingClaim=b"),
     "backups are turned off": undone(BOTH, OFF),
     "backups are turned off, and their class is forgotten": [
-        install(f"{BOTH},{ELASTIC}"), "run", THEN, "root: upgrade --set image.tag=wrong", rollback(1)],
+        install(f"{BOTH},{ELASTIC}"), "run", THEN, f"root: upgrade --set image.tag=wrong,{OPEN}", rollback(1)],
     "the class of the backups is forgotten": [
-        install(f"{BOTH},{ELASTIC}"), "run", THEN, f"root: upgrade --set image.tag=good,{BOTH}"],
+        install(f"{BOTH},{ELASTIC}"), "run", THEN, f"root: upgrade --set image.tag=good,{OPEN},{BOTH}"],
     "backups move, two upgrades before the rollback": [
         install(BOTH), "run", THEN, change(BUCKETS), change("image.tag=wrong"), rollback(1)],
     "backups move, and the rollback is undone": [*undone(BOTH, BUCKETS), rollback(2)],
@@ -90,7 +93,18 @@ USES = {
         f"extraEnv[0].{each}" for each in
         ["name=KUBERAFT_PEER_ADDR", "valueFrom.secretKeyRef.name=settings", "valueFrom.secretKeyRef.key=peer"])),
     "peers stop using TLS": changed("", "tls.peer.mode=off"),
+    # Access.
+    "a release with default values is upgraded": [UNDECIDED, "run", THEN, change("image.tag=next")],
+    "a tenant chooses to leave a release open": [
+        UNDECIDED, "run", THEN, change(f"{OPEN},image.tag=wrong", "tenant"), rollback(1, "tenant")],
+    "a tenant chooses to close a release": [
+        UNDECIDED, "run", THEN, change("auth.enabled=true,image.tag=wrong", "tenant"), rollback(1, "tenant")],
+    "a closed release tries an image on one member": changed("auth.enabled=true", "image.tag=next,upgrade.partition=2"),
     # Other values.
+    "the image is of version 0.1": [THEN, install("image.tag=0.1.4")],
+    "the new defaults come, go and come again": [
+        install(CLASS), "run", THEN, "root: upgrade --reset-then-reuse-values --set image.tag=wrong", "run", rollback(1),
+        "root: upgrade --reset-then-reuse-values --set image.tag=next"],
     "the image changes": undone("", ""),
     "the cluster grows": undone("", "replicaCount=5"),
     "the cluster shrinks with maxMembers": changed("", "replicaCount=1,maxMembers=1"),
@@ -126,9 +140,6 @@ USES = {
     "a tenant rolls back over two finished upgrades": [
         install(CLASS), "run", THEN, change("image.tag=next", "tenant"), "run", change("image.tag=last", "tenant"),
         rollback(1, "tenant")],
-    "a tenant keeps the old program": [
-        install(f"{CLASS},image.tag=0.1.2"), "run", THEN, change("shutdownDelay=6s", "tenant"), "run",
-        change("shutdownDelay=7s", "tenant")],
     "a tenant adds users": [install(CLASS), "run", THEN, change(USER, "tenant")],
     "a tenant changes a password's Secret": [
         install(f"{CLASS},{USER}"), "run", THEN, change(f"{USER},auth.users[0].passwordSecret.name=other", "tenant")],

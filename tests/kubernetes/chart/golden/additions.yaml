@@ -7,10 +7,29 @@ added:
     metadata:
       name: kv-kuberaft-extra
 changed:
+  ConfigMap *-access:
+    metadata.labels.team:
+      is: storage
   ConfigMap *-cluster:
     metadata.labels.team:
       is: storage
+  ConfigMap *-restore:
+    metadata.labels.team:
+      is: storage
+    data.pod.json.metadata.labels.team:
+      is: storage
+  Deployment *-archive:
+    metadata.labels.team:
+      is: storage
+    spec.template.metadata.labels.team:
+      is: storage
   NetworkPolicy *:
+    metadata.labels.team:
+      is: storage
+  NetworkPolicy *-archive:
+    metadata.labels.team:
+      is: storage
+  PersistentVolumeClaim *-archive:
     metadata.labels.team:
       is: storage
   Pod *-test:
@@ -25,10 +44,22 @@ changed:
   RoleBinding *:
     metadata.labels.team:
       is: storage
+  Secret *-administrator:
+    metadata.labels.team:
+      is: storage
+  Secret *-app:
+    metadata.labels.team:
+      is: storage
+  Secret *-credentials:
+    metadata.labels.team:
+      is: storage
   Secret *-peer:
     metadata.labels.team:
       is: storage
   Service *:
+    metadata.labels.team:
+      is: storage
+  Service *-archive:
     metadata.labels.team:
       is: storage
   Service *-leader:

@@ -1,4 +1,9 @@
 changed:
+  ConfigMap *-restore:
+    data.pod.json.metadata.annotations.a:
+      is: b
+    data.pod.json.metadata.labels.a:
+      is: b
   Deployment *-archive:
     spec.template.metadata.labels.a:
       is: b
@@ -14,9 +19,25 @@ changed:
     spec.template.spec.containers[archive].args[4]:
       was: --keep-for=168h
       is: --keep-for=30d
+    spec.template.spec.containers[archive].args[5]:
+      was: --max-bytes=9437184KiB
+      is: --max-bytes=1887436KiB
     spec.template.spec.containers[archive].resources.limits.memory:
       was: 512Mi
       is: 1Gi
+    spec.template.spec.affinity.podAntiAffinity:
+      was:
+        preferredDuringSchedulingIgnoredDuringExecution:
+        - weight: 100
+          podAffinityTerm:
+            topologyKey: kubernetes.io/hostname
+            labelSelector:
+              matchLabels:
+                app.kubernetes.io/name: kuberaft
+                app.kubernetes.io/instance: kv
+                app.kubernetes.io/component: member
+    spec.template.spec.affinity.nodeAffinity:
+      is: {}
     spec.template.spec.nodeSelector:
       is:
         disk: hdd
@@ -24,9 +45,6 @@ changed:
       is:
       - key: a
         operator: Exists
-    spec.template.spec.affinity:
-      is:
-        nodeAffinity: {}
   PersistentVolumeClaim *-archive:
     metadata.annotations.a:
       is: b

@@ -18,63 +18,17 @@ added:
     - kind: ServiceAccount
       name: kv-kuberaft
       namespace: default
-  ConfigMap *-access:
-    apiVersion: v1
-    kind: ConfigMap
-    metadata:
-      name: kv-kuberaft-access
-      namespace: default
-      labels:
-        app.kubernetes.io/name: kuberaft
-        app.kubernetes.io/instance: kv
-        app.kubernetes.io/version: VERSION
-        app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: kuberaft-VERSION
-    data:
-      access.yaml: "enabled: true\nquotas:\n- maxBytes: 100MiB\n  maxKeys: 2000000\n  name: app\n  prefix: /app/\nroles:\n\
-        - name: app\n  permissions:\n  - access: readwrite\n    prefix: /app/\n  - access: read\n    from: a\n    to: b\n\
-        serviceAccounts:\n- name: app\n  namespace: default\n  roles:\n  - app\n- name: app\n  namespace: other\n  roles:\n\
-        \  - app\nusers:\n- name: root\n  passwordSecret:\n    key: root\n    name: passwords\n  roles:\n  - root\n- name:\
-        \ ann\n  passwordSecret:\n    name: passwords\n  roles:\n  - app\n- name: by-certificate\n  roles:\n  - app\n"
 changed:
-  Pod *-test:
-    spec.securityContext.fsGroup:
-      is: 65532
-    spec.securityContext.fsGroupChangePolicy:
-      is: OnRootMismatch
-    spec.initContainers[put].env[KUBERAFT_PEER_SECRET_FILE]:
-      is:
-        name: KUBERAFT_PEER_SECRET_FILE
-        value: /etc/kuberaft/peer/secret
-    spec.initContainers[put].volumeMounts:
-      is:
-      - name: peer-secret
-        mountPath: /etc/kuberaft/peer
-        readOnly: true
-    spec.initContainers[get].env[KUBERAFT_PEER_SECRET_FILE]:
-      is:
-        name: KUBERAFT_PEER_SECRET_FILE
-        value: /etc/kuberaft/peer/secret
-    spec.initContainers[get].volumeMounts:
-      is:
-      - name: peer-secret
-        mountPath: /etc/kuberaft/peer
-        readOnly: true
-    spec.containers[members].env[KUBERAFT_PEER_SECRET_FILE]:
-      is:
-        name: KUBERAFT_PEER_SECRET_FILE
-        value: /etc/kuberaft/peer/secret
-    spec.containers[members].volumeMounts:
-      is:
-      - name: peer-secret
-        mountPath: /etc/kuberaft/peer
-        readOnly: true
-    spec.volumes:
-      is:
-      - name: peer-secret
-        secret:
-          secretName: kv-kuberaft-peer
-          defaultMode: 288
+  ConfigMap *-access:
+    data.access.yaml:
+      was: '{}
+
+        '
+      is: "enabled: true\nquotas:\n- maxBytes: 100MiB\n  maxKeys: 2000000\n  name: app\n  prefix: /app/\nroles:\n- name: app\n\
+        \  permissions:\n  - access: readwrite\n    prefix: /app/\n  - access: read\n    from: a\n    to: b\nserviceAccounts:\n\
+        - name: app\n  namespace: default\n  roles:\n  - app\n- name: app\n  namespace: other\n  roles:\n  - app\nusers:\n\
+        - name: root\n  passwordSecret:\n    key: root\n    name: passwords\n  roles:\n  - root\n- name: ann\n  passwordSecret:\n\
+        \    name: passwords\n  roles:\n  - app\n- name: by-certificate\n  roles:\n  - app\n"
   Role *:
     rules:
       was:
@@ -162,10 +116,21 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
       - apiGroups:
         - discovery.k8s.io
         resources:
@@ -265,7 +230,10 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
@@ -305,14 +273,6 @@ changed:
     spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE].value:
       was: kv-kuberaft.default
       is: kv.example.org
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUTH_CONFIGMAP]:
-      is:
-        name: KUBERAFT_AUTH_CONFIGMAP
-        value: kv-kuberaft-access
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUTH_REQUIRED]:
-      is:
-        name: KUBERAFT_AUTH_REQUIRED
-        value: 'true'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_TOKEN_REVIEW]:
       is:
         name: KUBERAFT_TOKEN_REVIEW

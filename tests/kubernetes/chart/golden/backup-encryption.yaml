@@ -1,4 +1,35 @@
 changed:
+  ConfigMap *-restore:
+    data.pod.json.spec.containers[restore].args:
+      was:
+      - snapshot
+      - restore
+      - /restored
+      - --data-dir=/var/lib/kuberaft/data
+      - --name=kv-kuberaft-0
+      - --output=json
+      is:
+      - snapshot
+      - restore
+      - /restored
+      - --data-dir=/var/lib/kuberaft/data
+      - --name=kv-kuberaft-0
+      - --output=json
+      - --encryption-key-file=/etc/kuberaft/encryption/key
+    data.pod.json.spec.containers[restore].volumeMounts[encryption-key]:
+      is:
+        mountPath: /etc/kuberaft/encryption
+        name: encryption-key
+        readOnly: true
+    data.pod.json.spec.volumes[encryption-key]:
+      is:
+        name: encryption-key
+        secret:
+          defaultMode: 288
+          items:
+          - key: keys.txt
+            path: key
+          secretName: backup-key
   CronJob *-backup:
     spec.jobTemplate.spec.template.spec.containers[backup].args:
       was:
@@ -7,7 +38,7 @@ changed:
       - --to=s3://backups/kv
       - --keep=7
       - --keep-for=720h
-      - --endpoints=http://kv-kuberaft:7001
+      - --endpoints=https://kv-kuberaft:7001
       - --timeout=30s
       is:
       - snapshot
@@ -15,7 +46,7 @@ changed:
       - --to=s3://backups/kv
       - --keep=7
       - --keep-for=720h
-      - --endpoints=http://kv-kuberaft:7001
+      - --endpoints=https://kv-kuberaft:7001
       - --timeout=30s
       - --encryption-key-file=/etc/kuberaft/encryption/key
     spec.jobTemplate.spec.template.spec.containers[backup].volumeMounts[encryption-key]:
@@ -65,16 +96,18 @@ changed:
       - --interval=5s
       - --base-interval=24h
       - --keep-for=168h
+      - --max-bytes=9437184KiB
       - --metrics-addr=[::]:7002
-      - --endpoints=http://kv-kuberaft:7001
+      - --endpoints=https://kv-kuberaft:7001
       is:
       - archive
       - --to=/archive
       - --interval=5s
       - --base-interval=24h
       - --keep-for=168h
+      - --max-bytes=9437184KiB
       - --metrics-addr=[::]:7002
-      - --endpoints=http://kv-kuberaft:7001
+      - --endpoints=https://kv-kuberaft:7001
       - --encryption-key-file=/etc/kuberaft/encryption/key
     spec.template.spec.containers[archive].volumeMounts[encryption-key]:
       is:

@@ -8,4 +8,5 @@ changed:
       is: nfs
   StatefulSet *:
     metadata.annotations.kuberaft.io/claims:
-      was: '{"backup":""}'
+      was: '{"archive":"","backup":""}'
+      is: '{"archive":""}'

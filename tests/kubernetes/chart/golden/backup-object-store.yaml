@@ -81,7 +81,7 @@ changed:
       - save
       - --to=/backups
       - --keep=7
-      - --endpoints=http://kv-kuberaft:7001
+      - --endpoints=https://kv-kuberaft:7001
       - --timeout=30s
       is:
       - snapshot
@@ -89,7 +89,7 @@ changed:
       - --to=s3://backups/kv
       - --keep=7
       - --keep-for=720h
-      - --endpoints=http://kv-kuberaft:7001
+      - --endpoints=https://kv-kuberaft:7001
       - --timeout=30s
     spec.jobTemplate.spec.template.spec.containers[backup].env[AWS_REGION]:
       is:
@@ -111,7 +111,7 @@ changed:
     spec.jobTemplate.spec.template.spec.serviceAccountName:
       is: backups
   Role *:
-    rules[8].resourceNames:
+    rules[9].resourceNames:
       was:
       - kv-kuberaft-backup
       is:
@@ -122,4 +122,5 @@ changed:
       was: kv-kuberaft-backup
       is: kv-kuberaft-backup,kv-kuberaft-backup-check
     metadata.annotations.kuberaft.io/claims:
-      was: '{"backup":""}'
+      was: '{"archive":"","backup":""}'
+      is: '{"archive":""}'

@@ -56,5 +56,5 @@ changed:
       is: slow
   StatefulSet *:
     metadata.annotations.kuberaft.io/claims:
-      was: '{"backup":""}'
-      is: '{"backup":"slow"}'
+      was: '{"archive":"","backup":""}'
+      is: '{"archive":"","backup":"slow"}'

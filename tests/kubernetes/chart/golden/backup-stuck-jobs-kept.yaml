@@ -86,10 +86,21 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
       - apiGroups:
         - discovery.k8s.io
         resources:
@@ -204,10 +215,21 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
       - apiGroups:
         - discovery.k8s.io
         resources:

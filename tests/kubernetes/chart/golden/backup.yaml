@@ -52,11 +52,13 @@ added:
                 - save
                 - --to=/backups
                 - --keep=7
-                - --endpoints=http://kv-kuberaft:7001
+                - --endpoints=https://kv-kuberaft:7001
                 - --timeout=30s
                 env:
                 - name: KUBERAFT_PEER_SECRET_FILE
-                  value: /etc/kuberaft/peer/secret
+                  value: /etc/kuberaft/administrator/secret
+                - name: KUBERAFT_TLS_CA
+                  value: /etc/kuberaft/administrator/ca.crt
                 resources:
                   limits:
                     memory: 256Mi
@@ -72,17 +74,22 @@ added:
                 volumeMounts:
                 - name: backups
                   mountPath: /backups
-                - name: peer-secret
-                  mountPath: /etc/kuberaft/peer
+                - name: administrator
+                  mountPath: /etc/kuberaft/administrator
                   readOnly: true
               volumes:
               - name: backups
                 persistentVolumeClaim:
                   claimName: kv-kuberaft-backup
-              - name: peer-secret
+              - name: administrator
                 secret:
-                  secretName: kv-kuberaft-peer
+                  secretName: kv-kuberaft-administrator
                   defaultMode: 288
+                  items:
+                  - key: secret
+                    path: secret
+                  - key: ca.crt
+                    path: ca.crt
   Job *-bind-hash:
     apiVersion: batch/v1
     kind: Job
@@ -249,10 +256,21 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
       - apiGroups:
         - discovery.k8s.io
         resources:
@@ -352,10 +370,21 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
       - apiGroups:
         - discovery.k8s.io
         resources:
@@ -386,7 +415,8 @@ changed:
         - create
         - patch
   StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"archive":""}'
+      is: '{"archive":"","backup":""}'
     metadata.annotations.kuberaft.io/cron-jobs:
       is: kv-kuberaft-backup
-    metadata.annotations.kuberaft.io/claims:
-      is: '{"backup":""}'

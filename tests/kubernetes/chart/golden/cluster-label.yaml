@@ -58,3 +58,30 @@ added:
           replacement: kv
         - targetLabel: cluster
           replacement: east
+  ServiceMonitor *-archive:
+    apiVersion: monitoring.coreos.com/v1
+    kind: ServiceMonitor
+    metadata:
+      name: kv-kuberaft-archive
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+    spec:
+      selector:
+        matchLabels:
+          app.kubernetes.io/name: kuberaft
+          app.kubernetes.io/instance: kv
+          app.kubernetes.io/component: archive
+      endpoints:
+      - port: ops
+        path: /metrics
+        interval: 15s
+        relabelings:
+        - targetLabel: release
+          replacement: kv
+        - targetLabel: cluster
+          replacement: east

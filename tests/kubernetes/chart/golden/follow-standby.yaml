@@ -8,7 +8,7 @@ changed:
         args:
         - put
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         - helm-test
         - $(POD_UID)
         env:
@@ -17,10 +17,12 @@ changed:
             fieldRef:
               fieldPath: metadata.uid
         - name: KUBERAFT_PEER_SECRET_FILE
-          value: /etc/kuberaft/peer/secret
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
         volumeMounts:
-        - name: peer-secret
-          mountPath: /etc/kuberaft/peer
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
           readOnly: true
         resources:
           limits:
@@ -42,7 +44,7 @@ changed:
         args:
         - get
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         - --expect
         - $(POD_UID)
         - helm-test
@@ -52,10 +54,12 @@ changed:
             fieldRef:
               fieldPath: metadata.uid
         - name: KUBERAFT_PEER_SECRET_FILE
-          value: /etc/kuberaft/peer/secret
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
         volumeMounts:
-        - name: peer-secret
-          mountPath: /etc/kuberaft/peer
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
           readOnly: true
         resources:
           limits:
@@ -78,17 +82,19 @@ changed:
         - follow
         - status
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         env:
         - name: POD_UID
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
         - name: KUBERAFT_PEER_SECRET_FILE
-          value: /etc/kuberaft/peer/secret
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
         volumeMounts:
-        - name: peer-secret
-          mountPath: /etc/kuberaft/peer
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
           readOnly: true
         resources:
           limits:
@@ -103,6 +109,10 @@ changed:
             - ALL
           readOnlyRootFilesystem: true
   StatefulSet *:
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUTH_REQUIRED]:
+      is:
+        name: KUBERAFT_AUTH_REQUIRED
+        value: 'true'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_FOLLOW]:
       is:
         name: KUBERAFT_FOLLOW

@@ -1,9 +1,5 @@
 changed:
   Pod *-test:
-    spec.securityContext.fsGroup:
-      is: 65532
-    spec.securityContext.fsGroupChangePolicy:
-      is: OnRootMismatch
     spec.initContainers[put]:
       was:
         name: put
@@ -12,7 +8,7 @@ changed:
         args:
         - put
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         - helm-test
         - $(POD_UID)
         env:
@@ -20,6 +16,14 @@ changed:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        - name: KUBERAFT_PEER_SECRET_FILE
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
+        volumeMounts:
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
+          readOnly: true
         resources:
           limits:
             memory: 128Mi
@@ -40,7 +44,7 @@ changed:
         args:
         - get
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         - --expect
         - $(POD_UID)
         - helm-test
@@ -49,6 +53,14 @@ changed:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        - name: KUBERAFT_PEER_SECRET_FILE
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
+        volumeMounts:
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
+          readOnly: true
         resources:
           limits:
             memory: 128Mi
@@ -70,17 +82,19 @@ changed:
         - follow
         - status
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         env:
         - name: POD_UID
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
         - name: KUBERAFT_PEER_SECRET_FILE
-          value: /etc/kuberaft/peer/secret
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
         volumeMounts:
-        - name: peer-secret
-          mountPath: /etc/kuberaft/peer
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
           readOnly: true
         resources:
           limits:
@@ -94,21 +108,6 @@ changed:
             drop:
             - ALL
           readOnlyRootFilesystem: true
-    spec.containers[members].env[KUBERAFT_PEER_SECRET_FILE]:
-      is:
-        name: KUBERAFT_PEER_SECRET_FILE
-        value: /etc/kuberaft/peer/secret
-    spec.containers[members].volumeMounts:
-      is:
-      - name: peer-secret
-        mountPath: /etc/kuberaft/peer
-        readOnly: true
-    spec.volumes:
-      is:
-      - name: peer-secret
-        secret:
-          secretName: kv-kuberaft-peer
-          defaultMode: 288
   StatefulSet *:
     spec.template.spec.containers[kuberaft].env[KUBERAFT_FOLLOW]:
       is:

@@ -20,6 +20,8 @@ added:
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
@@ -32,7 +34,7 @@ added:
         args:
         - put
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         - helm-test
         - $(POD_UID)
         env:
@@ -40,6 +42,14 @@ added:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        - name: KUBERAFT_PEER_SECRET_FILE
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
+        volumeMounts:
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
+          readOnly: true
         resources:
           limits:
             memory: 128Mi
@@ -58,7 +68,7 @@ added:
         args:
         - get
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         - --expect
         - $(POD_UID)
         - helm-test
@@ -67,6 +77,48 @@ added:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        - name: KUBERAFT_PEER_SECRET_FILE
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
+        volumeMounts:
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
+          readOnly: true
+        resources:
+          limits:
+            memory: 128Mi
+          requests:
+            cpu: 10m
+            memory: 32Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+      - name: addresses
+        image: ghcr.io/kuberaft/kuberaft:VERSION
+        imagePullPolicy: IfNotPresent
+        args:
+        - status
+        - --wait
+        - 2m
+        - --endpoints
+        - https://kv-kuberaft:7001,https://kv-kuberaft.default:7001,https://kv-kuberaft.default.svc:7001,https://kv-kuberaft.default.svc:2379,https://kv-kuberaft-leader.default.svc:7001
+        env:
+        - name: POD_UID
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.uid
+        - name: KUBERAFT_PEER_SECRET_FILE
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
+        volumeMounts:
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
+          readOnly: true
         resources:
           limits:
             memory: 128Mi
@@ -89,12 +141,20 @@ added:
         - --wait
         - 2m
         - --endpoints
-        - http://kv-kuberaft:7001
+        - https://kv-kuberaft:7001
         env:
         - name: POD_UID
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
+        - name: KUBERAFT_PEER_SECRET_FILE
+          value: /etc/kuberaft/administrator/secret
+        - name: KUBERAFT_TLS_CA
+          value: /etc/kuberaft/administrator/ca.crt
+        volumeMounts:
+        - name: administrator
+          mountPath: /etc/kuberaft/administrator
+          readOnly: true
         resources:
           limits:
             memory: 128Mi
@@ -107,3 +167,13 @@ added:
             drop:
             - ALL
           readOnlyRootFilesystem: true
+      volumes:
+      - name: administrator
+        secret:
+          secretName: kv-kuberaft-administrator
+          defaultMode: 288
+          items:
+          - key: secret
+            path: secret
+          - key: ca.crt
+            path: ca.crt

@@ -1,6 +1,15 @@
 changed:
+  ConfigMap *-restore:
+    data.pod.json.spec.imagePullSecrets:
+      was: []
+      is:
+      - name: registry
   CronJob *-backup:
     spec.jobTemplate.spec.template.spec.imagePullSecrets:
+      is:
+      - name: registry
+  Deployment *-archive:
+    spec.template.spec.imagePullSecrets:
       is:
       - name: registry
   Job *-bind-hash:

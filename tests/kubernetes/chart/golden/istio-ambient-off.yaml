@@ -96,3 +96,29 @@ changed:
         - namespaceSelector:
             matchLabels:
               kubernetes.io/metadata.name: monitoring
+  NetworkPolicy *-archive:
+    spec.ingress[0].ports:
+      was:
+      - port: ops
+      - port: 15008
+      is:
+      - port: ops
+    spec.ingress[0].from:
+      was:
+      - podSelector:
+          matchLabels:
+            app.kubernetes.io/instance: kv
+      - namespaceSelector:
+          matchLabels:
+            kubernetes.io/metadata.name: monitoring
+      - ipBlock:
+          cidr: 169.254.7.127/32
+      - ipBlock:
+          cidr: fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128
+      is:
+      - podSelector:
+          matchLabels:
+            app.kubernetes.io/instance: kv
+      - namespaceSelector:
+          matchLabels:
+            kubernetes.io/metadata.name: monitoring

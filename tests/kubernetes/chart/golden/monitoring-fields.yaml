@@ -284,6 +284,34 @@ added:
             namespace: default
             release: kv
             severity: warning
+        - alert: KuberaftTenantNearQuota
+          annotations:
+            description: A write that would exceed its limit on bytes or on keys is refused with no_space. Other tenants are
+              not affected.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#a-tenant-is-full
+            summary: Tenant {{ $labels.quota }} of {{ $labels.namespace }}/{{ $labels.release }} uses {{ $value | humanizePercentage
+              }} of its quota
+          expr: "max by (cluster, namespace, release, quota) (\n  label_replace(kuberaft_tenant_bytes{namespace=\"default\"\
+            , service=\"kv-kuberaft-peers\"}\n    / (kuberaft_tenant_max_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            } > 0), \"limit\", \"bytes\", \"\", \"\")\n  or kuberaft_tenant_keys{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+            }\n    / (kuberaft_tenant_max_keys{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.8 # quotaRatio\n"
+          for: 5m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftTenantRefused
+          annotations:
+            description: They would exceed a tenant's quota, or what one user may hold. Large values can do that at any usage.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/full.md#a-tenant-is-full
+            summary: '{{ $labels.namespace }}/{{ $labels.release }} keeps refusing the writes of a tenant'
+          expr: "sum by (cluster, namespace, release) (max without (instance) (\n  rate(kuberaft_auth_refusals_total{namespace=\"\
+            default\", service=\"kv-kuberaft-peers\", reason=\"over_quota\"}[5m]))) > 0\n"
+          for: 15m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
         - alert: KuberaftHistoryCutShort
           annotations:
             description: Reads at revisions within the retention fail with compacted, and slow watchers must list their keys
@@ -451,6 +479,110 @@ added:
             namespace: default
             release: kv
             severity: critical
+      - name: kuberaft-archive
+        rules:
+        - alert: KuberaftArchiveStale
+          annotations:
+            description: The archiver is failing, is not running, or is not scraped. Recent writes may not be restorable.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#the-archive
+            summary: The archive of default/kv-kuberaft is not up to date
+          expr: "absent(\n  time() - kuberaft_archive_success_timestamp_seconds{namespace=\"default\", service=\"kv-kuberaft-archive\"\
+            } < 120 # archiveSeconds\n) unless on () kube_statefulset_replicas{namespace=\"default\", statefulset=\"kv-kuberaft\"\
+            } == 0\n"
+          for: 3m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftArchiveGap
+          annotations:
+            description: Members dropped log entries before they were archived. No point between the gap and the next base
+              backup can be restored.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#the-archive
+            summary: The archive of default/kv-kuberaft has a new gap
+          expr: "max by (cluster, namespace, release) (\n  max_over_time(kuberaft_archive_gaps_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-archive\"}[1h])\n    > (last_over_time(kuberaft_archive_gaps_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-archive\"}[1d] offset 1h)\n      or 0 * max_over_time(kuberaft_archive_gaps_total{namespace=\"\
+            default\", service=\"kv-kuberaft-archive\"}[1h]))\n  or kuberaft_archive_gaps_total{namespace=\"default\", service=\"\
+            kv-kuberaft-archive\"} > 0\n    and resets(kuberaft_archive_log_bytes_total{namespace=\"default\", service=\"\
+            kv-kuberaft-archive\"}[1h]) > 0)\n"
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftArchiveWithoutBase
+          annotations:
+            description: The log is being archived, but it cannot be restored without a base backup to start from.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#the-archive
+            summary: The archive of default/kv-kuberaft has no usable base backup
+          expr: "max by (cluster, namespace, release) (kuberaft_archive_base_timestamp_seconds{namespace=\"default\", service=\"\
+            kv-kuberaft-archive\"}) == 0\n  and max by (cluster, namespace, release) (kuberaft_archive_last_index{namespace=\"\
+            default\", service=\"kv-kuberaft-archive\"}) > 0\n"
+          for: 30m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftArchiveRollback
+          annotations:
+            description: The cluster's log no longer continued the archive. Its volumes were rolled back, or a clone archives
+              to the same place.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#the-archive
+            summary: The archive of default/kv-kuberaft has a new timeline
+          expr: "max by (cluster, namespace, release) (\n  max_over_time(kuberaft_archive_rollbacks_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-archive\"}[1h])\n    > (last_over_time(kuberaft_archive_rollbacks_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-archive\"}[1d] offset 1h)\n      or 0 * max_over_time(kuberaft_archive_rollbacks_total{namespace=\"\
+            default\", service=\"kv-kuberaft-archive\"}[1h]))\n  or kuberaft_archive_rollbacks_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-archive\"} > 0\n    and resets(kuberaft_archive_log_bytes_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-archive\"}[1h]) > 0)\n"
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftArchiveDamaged
+          annotations:
+            description: Objects in the store are corrupt, undecryptable or missing. Some points in time may not be restorable.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#the-archive
+            summary: The archive of default/kv-kuberaft has damaged objects
+          expr: "max by (cluster, namespace, release) (\n  max_over_time(kuberaft_archive_damaged_objects_total{namespace=\"\
+            default\", service=\"kv-kuberaft-archive\"}[1h])\n    > (last_over_time(kuberaft_archive_damaged_objects_total{namespace=\"\
+            default\", service=\"kv-kuberaft-archive\"}[1d] offset 1h)\n      or 0 * max_over_time(kuberaft_archive_damaged_objects_total{namespace=\"\
+            default\", service=\"kv-kuberaft-archive\"}[1h]))\n  or kuberaft_archive_damaged_objects_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-archive\"} > 0\n    and resets(kuberaft_archive_log_bytes_total{namespace=\"default\"\
+            , service=\"kv-kuberaft-archive\"}[1h]) > 0)\n"
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftArchiveErrors
+          annotations:
+            description: Requests to the members or the store have been failing for at least 30 minutes. If deletions fail,
+              the store will fill up.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#the-archive
+            summary: The archiver of default/kv-kuberaft keeps failing
+          expr: 'sum by (cluster, namespace, release) (increase(kuberaft_archive_errors_total{namespace="default", service="kv-kuberaft-archive"}[15m]))
+            > 0
+
+            '
+          for: 45m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
+        - alert: KuberaftArchiveClockSkew
+          annotations:
+            description: The clocks differ by 5 seconds or more. Restores to a time in this period may be refused.
+            runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/fix-backups.md#the-archive
+            summary: The clocks of default/kv-kuberaft and its archiver disagree
+          expr: 'max by (cluster, namespace, release) (abs(kuberaft_archive_clock_offset_seconds{namespace="default", service="kv-kuberaft-archive"}))
+            >= 5
+
+            '
+          for: 5m
+          labels:
+            namespace: default
+            release: kv
+            severity: warning
   ServiceMonitor *:
     apiVersion: monitoring.coreos.com/v1
     kind: ServiceMonitor
@@ -470,6 +602,38 @@ added:
           app.kubernetes.io/name: kuberaft
           app.kubernetes.io/instance: kv
           app.kubernetes.io/component: peers
+      endpoints:
+      - port: ops
+        path: /metrics
+        interval: 15s
+        relabelings:
+        - targetLabel: release
+          replacement: kv
+        - replacement: north
+          targetLabel: region
+        metricRelabelings:
+        - action: drop
+          regex: etcd_.*
+          sourceLabels:
+          - __name__
+  ServiceMonitor *-archive:
+    apiVersion: monitoring.coreos.com/v1
+    kind: ServiceMonitor
+    metadata:
+      name: kv-kuberaft-archive
+      namespace: default
+      labels:
+        app.kubernetes.io/name: kuberaft
+        app.kubernetes.io/instance: kv
+        app.kubernetes.io/version: VERSION
+        app.kubernetes.io/managed-by: Helm
+        helm.sh/chart: kuberaft-VERSION
+    spec:
+      selector:
+        matchLabels:
+          app.kubernetes.io/name: kuberaft
+          app.kubernetes.io/instance: kv
+          app.kubernetes.io/component: archive
       endpoints:
       - port: ops
         path: /metrics

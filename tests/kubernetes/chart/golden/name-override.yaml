@@ -1,4 +1,18 @@
 changed:
+  ConfigMap *-access:
+    metadata.name:
+      was: kv-kuberaft-access
+      is: kv-store-access
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+    data.applications.json:
+      was: '[{"isDefault":true,"name":"app","namespace":"default","prefix":"","secretName":"kv-kuberaft-app"}]
+
+        '
+      is: '[{"isDefault":true,"name":"app","namespace":"default","prefix":"","secretName":"kv-store-app"}]
+
+        '
   ConfigMap *-cluster:
     metadata.name:
       was: kv-kuberaft-cluster
@@ -6,6 +20,50 @@ changed:
     metadata.labels.app.kubernetes.io/name:
       was: kuberaft
       is: store
+  ConfigMap *-restore:
+    metadata.name:
+      was: kv-kuberaft-restore
+      is: kv-store-restore
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+    data.pod.json.metadata.name:
+      was: kv-kuberaft-restore
+      is: kv-store-restore
+    data.pod.json.spec.containers[restore].args[4]:
+      was: --name=kv-kuberaft-0
+      is: --name=kv-store-0
+    data.pod.json.spec.volumes[data].persistentVolumeClaim.claimName:
+      was: data-kv-kuberaft-0
+      is: data-kv-store-0
+    data.pod.json.spec.volumes[restored].persistentVolumeClaim.claimName:
+      was: kv-kuberaft-archive
+      is: kv-store-archive
+  Deployment *-archive:
+    metadata.name:
+      was: kv-kuberaft-archive
+      is: kv-store-archive
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+    spec.selector.matchLabels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+    spec.template.metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+    spec.template.spec.containers[archive].args[7]:
+      was: --endpoints=https://kv-kuberaft:7001
+      is: --endpoints=https://kv-store:7001
+    ? spec.template.spec.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].podAffinityTerm.labelSelector.matchLabels.app.kubernetes.io/name
+    : was: kuberaft
+      is: store
+    spec.template.spec.volumes[archive].persistentVolumeClaim.claimName:
+      was: kv-kuberaft-archive
+      is: kv-store-archive
+    spec.template.spec.volumes[administrator].secret.secretName:
+      was: kv-kuberaft-administrator
+      is: kv-store-administrator
   NetworkPolicy *:
     metadata.name:
       was: kv-kuberaft
@@ -22,6 +80,23 @@ changed:
     spec.ingress[0].from[1].podSelector.matchLabels.app.kubernetes.io/name:
       was: kuberaft
       is: store
+  NetworkPolicy *-archive:
+    metadata.name:
+      was: kv-kuberaft-archive
+      is: kv-store-archive
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+    spec.podSelector.matchLabels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+  PersistentVolumeClaim *-archive:
+    metadata.name:
+      was: kv-kuberaft-archive
+      is: kv-store-archive
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
   Pod *-test:
     metadata.name:
       was: kv-kuberaft-test
@@ -30,14 +105,20 @@ changed:
       was: kuberaft
       is: store
     spec.initContainers[put].args[2]:
-      was: http://kv-kuberaft:7001
-      is: http://kv-store:7001
+      was: https://kv-kuberaft:7001
+      is: https://kv-store:7001
     spec.initContainers[get].args[2]:
-      was: http://kv-kuberaft:7001
-      is: http://kv-store:7001
+      was: https://kv-kuberaft:7001
+      is: https://kv-store:7001
+    spec.initContainers[addresses].args[4]:
+      was: https://kv-kuberaft:7001,https://kv-kuberaft.default:7001,https://kv-kuberaft.default.svc:7001,https://kv-kuberaft.default.svc:2379,https://kv-kuberaft-leader.default.svc:7001
+      is: https://kv-store:7001,https://kv-store.default:7001,https://kv-store.default.svc:7001,https://kv-store.default.svc:2379,https://kv-store-leader.default.svc:7001
     spec.containers[members].args[5]:
-      was: http://kv-kuberaft:7001
-      is: http://kv-store:7001
+      was: https://kv-kuberaft:7001
+      is: https://kv-store:7001
+    spec.volumes[administrator].secret.secretName:
+      was: kv-kuberaft-administrator
+      is: kv-store-administrator
   PodDisruptionBudget *:
     metadata.name:
       was: kv-kuberaft
@@ -149,8 +230,20 @@ changed:
       was: kv-kuberaft-cluster
       is: kv-store-cluster
     rules[6].resourceNames[0]:
+      was: kv-kuberaft-credentials
+      is: kv-store-credentials
+    rules[6].resourceNames[1]:
+      was: kv-kuberaft-administrator
+      is: kv-store-administrator
+    rules[6].resourceNames[2]:
       was: kv-kuberaft-peer
       is: kv-store-peer
+    rules[6].resourceNames[3]:
+      was: kv-kuberaft-app
+      is: kv-store-app
+    rules[7].resourceNames[0]:
+      was: kv-kuberaft-access
+      is: kv-store-access
   RoleBinding *:
     metadata.name:
       was: kv-kuberaft
@@ -171,6 +264,36 @@ changed:
         kind: ServiceAccount
         name: kv-store
         namespace: default
+  Secret *-administrator:
+    metadata.name:
+      was: kv-kuberaft-administrator
+      is: kv-store-administrator
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+  Secret *-app:
+    metadata.name:
+      was: kv-kuberaft-app
+      is: kv-store-app
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+    data.ETCDCTL_ENDPOINTS:
+      was: aHR0cHM6Ly9rdi1rdWJlcmFmdC5kZWZhdWx0LnN2YzoyMzc5
+      is: aHR0cHM6Ly9rdi1zdG9yZS5kZWZhdWx0LnN2YzoyMzc5
+    data.KUBERAFT_ENDPOINTS:
+      was: aHR0cHM6Ly9rdi1rdWJlcmFmdC5kZWZhdWx0LnN2YzoyMzc5
+      is: aHR0cHM6Ly9rdi1zdG9yZS5kZWZhdWx0LnN2YzoyMzc5
+    data.endpoints:
+      was: aHR0cHM6Ly9rdi1rdWJlcmFmdC5kZWZhdWx0LnN2YzoyMzc5
+      is: aHR0cHM6Ly9rdi1zdG9yZS5kZWZhdWx0LnN2YzoyMzc5
+  Secret *-credentials:
+    metadata.name:
+      was: kv-kuberaft-credentials
+      is: kv-store-credentials
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
   Secret *-peer:
     metadata.name:
       was: kv-kuberaft-peer
@@ -182,6 +305,16 @@ changed:
     metadata.name:
       was: kv-kuberaft
       is: kv-store
+    metadata.labels.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+    spec.selector.app.kubernetes.io/name:
+      was: kuberaft
+      is: store
+  Service *-archive:
+    metadata.name:
+      was: kv-kuberaft-archive
+      is: kv-store-archive
     metadata.labels.app.kubernetes.io/name:
       was: kuberaft
       is: store
@@ -243,15 +376,27 @@ changed:
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_LATCH].value:
       was: kv-kuberaft-cluster
       is: kv-store-cluster
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_ADVERTISE_CLIENT_ADDR].value:
+      was: $(KUBERAFT_NAME).kv-kuberaft-peers.default.svc:7001
+      is: $(KUBERAFT_NAME).kv-store-peers.default.svc:7001
     spec.template.spec.containers[kuberaft].env[KUBERAFT_ALLOWED_HOSTS].value:
       was: kv-kuberaft.default,kv-kuberaft-peers.default,kv-kuberaft-leader.default,*.kv-kuberaft-peers,*.kv-kuberaft-peers.default
       is: kv-store.default,kv-store-peers.default,kv-store-leader.default,*.kv-store-peers,*.kv-store-peers.default
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUTH_CONFIGMAP].value:
+      was: kv-kuberaft-access
+      is: kv-store-access
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_CREDENTIALS].value:
+      was: kv-kuberaft-credentials
+      is: kv-store-credentials
     spec.template.spec.containers[kuberaft].env[KUBERAFT_SERVICE_ACCOUNT_AUDIENCE].value:
       was: kv-kuberaft.default
       is: kv-store.default
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_PEER_SECRET].value:
       was: kv-kuberaft-peer
       is: kv-store-peer
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_TLS_NAMES].value:
+      was: kv-kuberaft,kv-kuberaft.default,kv-kuberaft.default.svc,kv-kuberaft.default.svc.cluster.local,kv-kuberaft-leader,kv-kuberaft-leader.default,kv-kuberaft-leader.default.svc,kv-kuberaft-leader.default.svc.cluster.local,kv-kuberaft-peers,kv-kuberaft-peers.default,kv-kuberaft-peers.default.svc,kv-kuberaft-peers.default.svc.cluster.local,*.kv-kuberaft-peers.default,*.kv-kuberaft-peers.default.svc,*.kv-kuberaft-peers.default.svc.cluster.local,localhost,127.0.0.1,::1,$(KUBERAFT_POD_IP)
+      is: kv-store,kv-store.default,kv-store.default.svc,kv-store.default.svc.cluster.local,kv-store-leader,kv-store-leader.default,kv-store-leader.default.svc,kv-store-leader.default.svc.cluster.local,kv-store-peers,kv-store-peers.default,kv-store-peers.default.svc,kv-store-peers.default.svc.cluster.local,*.kv-store-peers.default,*.kv-store-peers.default.svc,*.kv-store-peers.default.svc.cluster.local,localhost,127.0.0.1,::1,$(KUBERAFT_POD_IP)
     ? spec.template.spec.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].podAffinityTerm.labelSelector.matchLabels.app.kubernetes.io/name
     : was: kuberaft
       is: store

@@ -36,3 +36,16 @@ changed:
       - podSelector:
           matchLabels:
             app: shop
+  NetworkPolicy *-archive:
+    spec.ingress[0].from:
+      is:
+      - podSelector:
+          matchLabels:
+            app.kubernetes.io/instance: kv
+      - namespaceSelector:
+          matchLabels:
+            kubernetes.io/metadata.name: monitoring
+      - ipBlock:
+          cidr: 169.254.7.127/32
+      - ipBlock:
+          cidr: fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128

@@ -1,2 +1,3 @@
 removed:
 - NetworkPolicy *
+- NetworkPolicy *-archive

@@ -1,3 +1,9 @@
+removed:
+- ConfigMap *-restore
+- Deployment *-archive
+- NetworkPolicy *-archive
+- PersistentVolumeClaim *-archive
+- Service *-archive
 changed:
   Role *:
     rules:
@@ -86,10 +92,21 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
       - apiGroups:
         - discovery.k8s.io
         resources:
@@ -163,10 +180,21 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
       - apiGroups:
         - discovery.k8s.io
         resources:
@@ -182,10 +210,16 @@ changed:
         - create
         - patch
   StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"archive":""}'
     spec.persistentVolumeClaimRetentionPolicy:
       was:
         whenDeleted: Retain
         whenScaled: Retain
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_LOG_RETENTION_BYTES]:
+      was:
+        name: KUBERAFT_LOG_RETENTION_BYTES
+        value: 256MiB
     spec.template.spec.volumes:
       is:
       - name: data

@@ -1,4 +1,22 @@
 changed:
+  ConfigMap *-restore:
+    data.pod.json.spec.affinity.nodeAffinity:
+      is: {}
+    data.pod.json.spec.nodeSelector.disk:
+      is: ssd
+    data.pod.json.spec.tolerations:
+      was: []
+      is:
+      - key: a
+        operator: Exists
+  Deployment *-archive:
+    spec.template.spec.nodeSelector:
+      is:
+        disk: ssd
+    spec.template.spec.tolerations:
+      is:
+      - key: a
+        operator: Exists
   Pod *-test:
     spec.nodeSelector:
       is:

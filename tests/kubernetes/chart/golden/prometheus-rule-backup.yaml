@@ -12,4 +12,4 @@ added:
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: kuberaft-VERSION
     spec:
-      groups: <alerts/kuberaft.yaml, alerts/backup.yaml with runbooks at the sections in runbooks.sed>
+      groups: <alerts/kuberaft.yaml, alerts/backup.yaml, alerts/archive.yaml with runbooks at the sections in runbooks.sed>

@@ -13,4 +13,4 @@ added:
         helm.sh/chart: kuberaft-VERSION
         a: b
     spec:
-      groups: <alerts/kuberaft.yaml with runbooks at https://example.org/runbooks>
+      groups: <alerts/kuberaft.yaml, alerts/archive.yaml with runbooks at https://example.org/runbooks>

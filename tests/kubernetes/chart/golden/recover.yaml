@@ -1,9 +1,9 @@
 added:
-  Job *-recover-e46ce5:
+  Job *-recover-82818f:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-recover-e46ce5
+      name: kv-kuberaft-recover-82818f
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

@@ -1,9 +1,9 @@
 added:
-  Job *-repair-b00b19:
+  Job *-repair-6a8e6e:
     apiVersion: batch/v1
     kind: Job
     metadata:
-      name: kv-kuberaft-repair-b00b19
+      name: kv-kuberaft-repair-6a8e6e
       namespace: default
       labels:
         app.kubernetes.io/name: kuberaft

@@ -4,8 +4,7 @@ changed:
       was:
         kuberaft.io/chart-replica-count: '3'
   StatefulSet *:
-    metadata.annotations:
-      was:
-        kuberaft.io/chart-replica-count: '3'
+    metadata.annotations.kuberaft.io/chart-replica-count:
+      was: '3'
     spec.replicas:
       was: 3

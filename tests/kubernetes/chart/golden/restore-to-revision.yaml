@@ -15,5 +15,5 @@ changed:
       - --if-new
       - --data-dir=/var/lib/kuberaft/data
       - --name=$(POD)
-      - --to-revision=17982845350001
       - --cluster=00000000000000ab
+      - --to-revision=17982845350001

@@ -22,6 +22,13 @@ changed:
       - 10.0.0.0/8
     spec.externalTrafficPolicy:
       is: Local
+  Service *-archive:
+    spec.ipFamilyPolicy:
+      is: PreferDualStack
+    spec.ipFamilies:
+      is:
+      - IPv6
+      - IPv4
   Service *-leader:
     spec.ipFamilyPolicy:
       is: PreferDualStack

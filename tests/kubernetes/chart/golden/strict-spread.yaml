@@ -37,6 +37,9 @@ added:
       name: kv-kuberaft
       namespace: default
 changed:
+  ConfigMap *-restore:
+    data.pod.json.spec.affinity.nodeAffinity:
+      is: {}
   StatefulSet *:
     metadata.annotations.kuberaft.io/read-nodes:
       is: 'true'

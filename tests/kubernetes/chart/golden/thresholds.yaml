@@ -1,4 +1,8 @@
 changed:
+  ConfigMap *-restore:
+    data.pod.json.spec.containers[restore].resources.limits.memory:
+      was: 1Gi
+      is: 1.5Gi
   PrometheusRule *:
     spec.groups[kuberaft].rules[4].expr:
       was: "(sum by (cluster, namespace, release) (\n  max by (cluster, namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
@@ -50,7 +54,16 @@ changed:
         }\n  / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.8 # quotaRatio\n"
       is: "max by (cluster, namespace, release) (kuberaft_kv_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         }\n  / (kuberaft_kv_memory_quota_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.7 # quotaRatio\n"
-    spec.groups[kuberaft].rules[27].expr:
+    spec.groups[kuberaft].rules[19].expr:
+      was: "max by (cluster, namespace, release, quota) (\n  label_replace(kuberaft_tenant_bytes{namespace=\"default\", service=\"\
+        kv-kuberaft-peers\"}\n    / (kuberaft_tenant_max_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0),\
+        \ \"limit\", \"bytes\", \"\", \"\")\n  or kuberaft_tenant_keys{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+        }\n    / (kuberaft_tenant_max_keys{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.8 # quotaRatio\n"
+      is: "max by (cluster, namespace, release, quota) (\n  label_replace(kuberaft_tenant_bytes{namespace=\"default\", service=\"\
+        kv-kuberaft-peers\"}\n    / (kuberaft_tenant_max_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0),\
+        \ \"limit\", \"bytes\", \"\", \"\")\n  or kuberaft_tenant_keys{namespace=\"default\", service=\"kv-kuberaft-peers\"\
+        }\n    / (kuberaft_tenant_max_keys{namespace=\"default\", service=\"kv-kuberaft-peers\"} > 0)) > 0.7 # quotaRatio\n"
+    spec.groups[kuberaft].rules[29].expr:
       was: "min by (cluster, namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\"\
         , service=\"kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 7 # certificateDays\n  or min by (cluster,\
         \ namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
@@ -59,7 +72,7 @@ changed:
         \ service=\"kv-kuberaft-peers\", use!=\"peer_secret\"})\n    - time() < 86400 * 21 # certificateDays\n  or min by\
         \ (cluster, namespace, release, pod, use) (kuberaft_tls_certificate_expiry_seconds{namespace=\"default\", service=\"\
         kv-kuberaft-peers\", use=\"peer_secret\"})\n    - time() < 6 * 3600\n"
-    spec.groups[kuberaft].rules[29].expr:
+    spec.groups[kuberaft].rules[31].expr:
       was: "max by (cluster, namespace, release) (kuberaft_follow_lag_seconds{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         }) > 30 # followLagSeconds\n  unless max by (cluster, namespace, release) (kuberaft_follow_has_problem{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}) > 0\n"

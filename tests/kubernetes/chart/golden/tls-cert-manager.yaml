@@ -81,261 +81,17 @@ added:
 removed:
 - Secret *-peer
 changed:
-  Pod *-test:
-    spec.initContainers[put].args[2]:
-      was: http://kv-kuberaft:7001
-      is: https://kv-kuberaft:7001
-    spec.initContainers[put].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.initContainers[put].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
-    spec.initContainers[get].args[2]:
-      was: http://kv-kuberaft:7001
-      is: https://kv-kuberaft:7001
-    spec.initContainers[get].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.initContainers[get].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
-    spec.containers[members].args:
-      was:
-      - status
-      - --members
-      - --wait
-      - 2m
-      - --endpoints
-      - http://kv-kuberaft:7001
-      is:
-      - status
-      - --members
-      - --wait
-      - 2m
-      - --endpoints
-      - https://kv-kuberaft:7001
-      - --tls-server-name
-      - kv-kuberaft
-    spec.containers[members].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.containers[members].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
-    spec.volumes:
-      is:
-      - name: client-tls
-        secret:
-          secretName: kv-kuberaft-client-tls
   Role *:
-    rules:
+    rules[6].resourceNames:
       was:
-      - apiGroups:
-        - apps
-        resources:
-        - statefulsets
-        resourceNames:
-        - kv-kuberaft
-        verbs:
-        - get
-        - list
-        - watch
-      - apiGroups:
-        - ''
-        resources:
-        - pods
-        resourceNames:
-        - kv-kuberaft-0
-        - kv-kuberaft-1
-        - kv-kuberaft-2
-        - kv-kuberaft-3
-        - kv-kuberaft-4
-        - kv-kuberaft-5
-        - kv-kuberaft-6
-        - kv-kuberaft-7
-        - kv-kuberaft-8
-        verbs:
-        - get
-        - patch
-        - delete
-      - apiGroups:
-        - ''
-        resources:
-        - pods/eviction
-        resourceNames:
-        - kv-kuberaft-0
-        - kv-kuberaft-1
-        - kv-kuberaft-2
-        - kv-kuberaft-3
-        - kv-kuberaft-4
-        - kv-kuberaft-5
-        - kv-kuberaft-6
-        - kv-kuberaft-7
-        - kv-kuberaft-8
-        verbs:
-        - create
-      - apiGroups:
-        - ''
-        resources:
-        - persistentvolumeclaims
-        resourceNames:
-        - data-kv-kuberaft-0
-        - data-kv-kuberaft-1
-        - data-kv-kuberaft-2
-        - data-kv-kuberaft-3
-        - data-kv-kuberaft-4
-        - data-kv-kuberaft-5
-        - data-kv-kuberaft-6
-        - data-kv-kuberaft-7
-        - data-kv-kuberaft-8
-        verbs:
-        - get
-        - patch
-      - apiGroups:
-        - ''
-        resources:
-        - persistentvolumeclaims
-        resourceNames:
-        - kv-kuberaft-backup
-        - kv-kuberaft-archive
-        verbs:
-        - get
-      - apiGroups:
-        - ''
-        resources:
-        - configmaps
-        resourceNames:
-        - kv-kuberaft-cluster
-        verbs:
-        - get
-        - patch
-      - apiGroups:
-        - ''
-        resources:
-        - secrets
-        resourceNames:
-        - kv-kuberaft-peer
-        verbs:
-        - get
-        - patch
-      - apiGroups:
-        - discovery.k8s.io
-        resources:
-        - endpointslices
-        verbs:
-        - list
-        - watch
-      - apiGroups:
-        - ''
-        resources:
-        - events
-        verbs:
-        - create
-        - patch
+      - kv-kuberaft-credentials
+      - kv-kuberaft-administrator
+      - kv-kuberaft-peer
+      - kv-kuberaft-app
       is:
-      - apiGroups:
-        - apps
-        resources:
-        - statefulsets
-        resourceNames:
-        - kv-kuberaft
-        verbs:
-        - get
-        - list
-        - watch
-      - apiGroups:
-        - ''
-        resources:
-        - pods
-        resourceNames:
-        - kv-kuberaft-0
-        - kv-kuberaft-1
-        - kv-kuberaft-2
-        - kv-kuberaft-3
-        - kv-kuberaft-4
-        - kv-kuberaft-5
-        - kv-kuberaft-6
-        - kv-kuberaft-7
-        - kv-kuberaft-8
-        verbs:
-        - get
-        - patch
-        - delete
-      - apiGroups:
-        - ''
-        resources:
-        - pods/eviction
-        resourceNames:
-        - kv-kuberaft-0
-        - kv-kuberaft-1
-        - kv-kuberaft-2
-        - kv-kuberaft-3
-        - kv-kuberaft-4
-        - kv-kuberaft-5
-        - kv-kuberaft-6
-        - kv-kuberaft-7
-        - kv-kuberaft-8
-        verbs:
-        - create
-      - apiGroups:
-        - ''
-        resources:
-        - persistentvolumeclaims
-        resourceNames:
-        - data-kv-kuberaft-0
-        - data-kv-kuberaft-1
-        - data-kv-kuberaft-2
-        - data-kv-kuberaft-3
-        - data-kv-kuberaft-4
-        - data-kv-kuberaft-5
-        - data-kv-kuberaft-6
-        - data-kv-kuberaft-7
-        - data-kv-kuberaft-8
-        verbs:
-        - get
-        - patch
-      - apiGroups:
-        - ''
-        resources:
-        - persistentvolumeclaims
-        resourceNames:
-        - kv-kuberaft-backup
-        - kv-kuberaft-archive
-        verbs:
-        - get
-      - apiGroups:
-        - ''
-        resources:
-        - configmaps
-        resourceNames:
-        - kv-kuberaft-cluster
-        verbs:
-        - get
-        - patch
-      - apiGroups:
-        - discovery.k8s.io
-        resources:
-        - endpointslices
-        verbs:
-        - list
-        - watch
-      - apiGroups:
-        - ''
-        resources:
-        - events
-        verbs:
-        - create
-        - patch
+      - kv-kuberaft-credentials
+      - kv-kuberaft-administrator
+      - kv-kuberaft-app
   Service *:
     spec.ports[client].appProtocol:
       is: https
@@ -356,6 +112,10 @@ changed:
       was:
         name: KUBERAFT_KUBE_PEER_SECRET
         value: kv-kuberaft-peer
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_TLS_NAMES]:
+      was:
+        name: KUBERAFT_KUBE_TLS_NAMES
+        value: kv-kuberaft,kv-kuberaft.default,kv-kuberaft.default.svc,kv-kuberaft.default.svc.cluster.local,kv-kuberaft-leader,kv-kuberaft-leader.default,kv-kuberaft-leader.default.svc,kv-kuberaft-leader.default.svc.cluster.local,kv-kuberaft-peers,kv-kuberaft-peers.default,kv-kuberaft-peers.default.svc,kv-kuberaft-peers.default.svc.cluster.local,*.kv-kuberaft-peers.default,*.kv-kuberaft-peers.default.svc,*.kv-kuberaft-peers.default.svc.cluster.local,localhost,127.0.0.1,::1,$(KUBERAFT_POD_IP)
     spec.template.spec.containers[kuberaft].env[KUBERAFT_PEER_TLS_CERT]:
       is:
         name: KUBERAFT_PEER_TLS_CERT
@@ -380,14 +140,22 @@ changed:
       is:
         name: KUBERAFT_CLIENT_TLS_KEY
         value: /etc/kuberaft/tls/client/tls.key
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_ENDPOINTS]:
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_CLIENT_TLS_CLIENT_CA]:
       is:
-        name: KUBERAFT_ENDPOINTS
-        value: https://localhost:7001
+        name: KUBERAFT_CLIENT_TLS_CLIENT_CA
+        value: /etc/kuberaft/tls/client/ca.crt
     spec.template.spec.containers[kuberaft].env[KUBERAFT_TLS_CA]:
       is:
         name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_CLIENT_TLS_REQUIRE]:
+      is:
+        name: KUBERAFT_CLIENT_TLS_REQUIRE
+        value: tls
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_ENDPOINTS]:
+      is:
+        name: KUBERAFT_ENDPOINTS
+        value: https://localhost:7001
     spec.template.spec.containers[kuberaft].volumeMounts[peer-tls]:
       is:
         name: peer-tls

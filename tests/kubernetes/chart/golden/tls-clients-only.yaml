@@ -1,29 +1,5 @@
 changed:
   Pod *-test:
-    spec.initContainers[put].args[2]:
-      was: http://kv-kuberaft:7001
-      is: https://kv-kuberaft:7001
-    spec.initContainers[put].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.initContainers[put].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
-    spec.initContainers[get].args[2]:
-      was: http://kv-kuberaft:7001
-      is: https://kv-kuberaft:7001
-    spec.initContainers[get].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.initContainers[get].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
     spec.containers[members].args:
       was:
       - status
@@ -31,7 +7,7 @@ changed:
       - --wait
       - 2m
       - --endpoints
-      - http://kv-kuberaft:7001
+      - https://kv-kuberaft:7001
       is:
       - status
       - --members
@@ -41,20 +17,6 @@ changed:
       - https://kv-kuberaft:7001
       - --tls-server-name
       - kv-kuberaft
-    spec.containers[members].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.containers[members].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
-    spec.volumes:
-      is:
-      - name: client-tls
-        secret:
-          secretName: certificates
   Service *:
     spec.ports[client].appProtocol:
       is: https
@@ -71,6 +33,10 @@ changed:
     spec.ports[etcd].appProtocol:
       is: https
   StatefulSet *:
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_TLS_NAMES]:
+      was:
+        name: KUBERAFT_KUBE_TLS_NAMES
+        value: kv-kuberaft,kv-kuberaft.default,kv-kuberaft.default.svc,kv-kuberaft.default.svc.cluster.local,kv-kuberaft-leader,kv-kuberaft-leader.default,kv-kuberaft-leader.default.svc,kv-kuberaft-leader.default.svc.cluster.local,kv-kuberaft-peers,kv-kuberaft-peers.default,kv-kuberaft-peers.default.svc,kv-kuberaft-peers.default.svc.cluster.local,*.kv-kuberaft-peers.default,*.kv-kuberaft-peers.default.svc,*.kv-kuberaft-peers.default.svc.cluster.local,localhost,127.0.0.1,::1,$(KUBERAFT_POD_IP)
     spec.template.spec.containers[kuberaft].env[KUBERAFT_CLIENT_TLS_CERT]:
       is:
         name: KUBERAFT_CLIENT_TLS_CERT
@@ -79,14 +45,22 @@ changed:
       is:
         name: KUBERAFT_CLIENT_TLS_KEY
         value: /etc/kuberaft/tls/client/tls.key
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_ENDPOINTS]:
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_CLIENT_TLS_CLIENT_CA]:
       is:
-        name: KUBERAFT_ENDPOINTS
-        value: https://localhost:7001
+        name: KUBERAFT_CLIENT_TLS_CLIENT_CA
+        value: /etc/kuberaft/tls/client/ca.crt
     spec.template.spec.containers[kuberaft].env[KUBERAFT_TLS_CA]:
       is:
         name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_CLIENT_TLS_REQUIRE]:
+      is:
+        name: KUBERAFT_CLIENT_TLS_REQUIRE
+        value: tls
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_ENDPOINTS]:
+      is:
+        name: KUBERAFT_ENDPOINTS
+        value: https://localhost:7001
     spec.template.spec.containers[kuberaft].volumeMounts[client-tls]:
       is:
         name: client-tls

@@ -55,12 +55,10 @@ added:
                 - --endpoints=https://kv-kuberaft:7001
                 - --timeout=30s
                 env:
+                - name: KUBERAFT_PEER_SECRET_FILE
+                  value: /etc/kuberaft/administrator/secret
                 - name: KUBERAFT_TLS_CA
-                  value: /etc/kuberaft/tls/client/ca.crt
-                - name: KUBERAFT_TLS_CERT
-                  value: /etc/kuberaft/tls/client/tls.crt
-                - name: KUBERAFT_TLS_KEY
-                  value: /etc/kuberaft/tls/client/tls.key
+                  value: /etc/kuberaft/administrator/ca.crt
                 resources:
                   limits:
                     memory: 256Mi
@@ -76,16 +74,22 @@ added:
                 volumeMounts:
                 - name: backups
                   mountPath: /backups
-                - name: client-tls
-                  mountPath: /etc/kuberaft/tls/client
+                - name: administrator
+                  mountPath: /etc/kuberaft/administrator
                   readOnly: true
               volumes:
               - name: backups
                 persistentVolumeClaim:
                   claimName: kv-kuberaft-backup
-              - name: client-tls
+              - name: administrator
                 secret:
-                  secretName: certificates
+                  secretName: kv-kuberaft-administrator
+                  defaultMode: 288
+                  items:
+                  - key: secret
+                    path: secret
+                  - key: ca.crt
+                    path: ca.crt
   Job *-bind-hash:
     apiVersion: batch/v1
     kind: Job
@@ -186,17 +190,6 @@ added:
             - --statefulset=kv-kuberaft
             - --endpoints=https://kv-kuberaft:7001
             - --output=table
-            env:
-            - name: KUBERAFT_TLS_CA
-              value: /etc/kuberaft/tls/client/ca.crt
-            - name: KUBERAFT_TLS_CERT
-              value: /etc/kuberaft/tls/client/tls.crt
-            - name: KUBERAFT_TLS_KEY
-              value: /etc/kuberaft/tls/client/tls.key
-            volumeMounts:
-            - name: client-tls
-              mountPath: /etc/kuberaft/tls/client
-              readOnly: true
             resources:
               limits:
                 memory: 128Mi
@@ -209,10 +202,6 @@ added:
                 drop:
                 - ALL
               readOnlyRootFilesystem: true
-          volumes:
-          - name: client-tls
-            secret:
-              secretName: certificates
   PersistentVolumeClaim *-backup:
     apiVersion: v1
     kind: PersistentVolumeClaim
@@ -259,6 +248,23 @@ added:
       - kv-kuberaft
       verbs:
       - get
+    - apiGroups:
+      - ''
+      resources:
+      - configmaps
+      resourceNames:
+      - kv-kuberaft-access
+      - kv-kuberaft-cluster
+      verbs:
+      - get
+    - apiGroups:
+      - ''
+      resources:
+      - secrets
+      resourceNames:
+      - kv-kuberaft-administrator
+      verbs:
+      - get
   RoleBinding *-wait:
     apiVersion: rbac.authorization.k8s.io/v1
     kind: RoleBinding
@@ -297,46 +303,6 @@ removed:
 - Secret *-peer
 changed:
   Pod *-test:
-    spec.initContainers[put].args[2]:
-      was: http://kv-kuberaft:7001
-      is: https://kv-kuberaft:7001
-    spec.initContainers[put].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.initContainers[put].env[KUBERAFT_TLS_CERT]:
-      is:
-        name: KUBERAFT_TLS_CERT
-        value: /etc/kuberaft/tls/client/tls.crt
-    spec.initContainers[put].env[KUBERAFT_TLS_KEY]:
-      is:
-        name: KUBERAFT_TLS_KEY
-        value: /etc/kuberaft/tls/client/tls.key
-    spec.initContainers[put].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
-    spec.initContainers[get].args[2]:
-      was: http://kv-kuberaft:7001
-      is: https://kv-kuberaft:7001
-    spec.initContainers[get].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.initContainers[get].env[KUBERAFT_TLS_CERT]:
-      is:
-        name: KUBERAFT_TLS_CERT
-        value: /etc/kuberaft/tls/client/tls.crt
-    spec.initContainers[get].env[KUBERAFT_TLS_KEY]:
-      is:
-        name: KUBERAFT_TLS_KEY
-        value: /etc/kuberaft/tls/client/tls.key
-    spec.initContainers[get].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
     spec.containers[members].args:
       was:
       - status
@@ -344,7 +310,7 @@ changed:
       - --wait
       - 2m
       - --endpoints
-      - http://kv-kuberaft:7001
+      - https://kv-kuberaft:7001
       is:
       - status
       - --members
@@ -354,28 +320,6 @@ changed:
       - https://kv-kuberaft:7001
       - --tls-server-name
       - kv-kuberaft
-    spec.containers[members].env[KUBERAFT_TLS_CA]:
-      is:
-        name: KUBERAFT_TLS_CA
-        value: /etc/kuberaft/tls/client/ca.crt
-    spec.containers[members].env[KUBERAFT_TLS_CERT]:
-      is:
-        name: KUBERAFT_TLS_CERT
-        value: /etc/kuberaft/tls/client/tls.crt
-    spec.containers[members].env[KUBERAFT_TLS_KEY]:
-      is:
-        name: KUBERAFT_TLS_KEY
-        value: /etc/kuberaft/tls/client/tls.key
-    spec.containers[members].volumeMounts:
-      is:
-      - name: client-tls
-        mountPath: /etc/kuberaft/tls/client
-        readOnly: true
-    spec.volumes:
-      is:
-      - name: client-tls
-        secret:
-          secretName: certificates
   Role *:
     rules:
       was:
@@ -463,10 +407,21 @@ changed:
         resources:
         - secrets
         resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
         - kv-kuberaft-peer
+        - kv-kuberaft-app
         verbs:
         - get
         - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
       - apiGroups:
         - discovery.k8s.io
         resources:
@@ -562,6 +517,25 @@ changed:
         - get
         - patch
       - apiGroups:
+        - ''
+        resources:
+        - secrets
+        resourceNames:
+        - kv-kuberaft-credentials
+        - kv-kuberaft-administrator
+        - kv-kuberaft-app
+        verbs:
+        - get
+        - patch
+      - apiGroups:
+        - ''
+        resources:
+        - configmaps
+        resourceNames:
+        - kv-kuberaft-access
+        verbs:
+        - get
+      - apiGroups:
         - discovery.k8s.io
         resources:
         - endpointslices
@@ -606,14 +580,23 @@ changed:
     spec.ports[etcd].appProtocol:
       is: https
   StatefulSet *:
+    metadata.annotations.kuberaft.io/claims:
+      was: '{"archive":""}'
+      is: '{"archive":"","backup":""}'
     metadata.annotations.kuberaft.io/cron-jobs:
       is: kv-kuberaft-backup
-    metadata.annotations.kuberaft.io/claims:
-      is: '{"backup":""}'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_PEER_SECRET]:
       was:
         name: KUBERAFT_KUBE_PEER_SECRET
         value: kv-kuberaft-peer
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_KUBE_TLS_NAMES]:
+      was:
+        name: KUBERAFT_KUBE_TLS_NAMES
+        value: kv-kuberaft,kv-kuberaft.default,kv-kuberaft.default.svc,kv-kuberaft.default.svc.cluster.local,kv-kuberaft-leader,kv-kuberaft-leader.default,kv-kuberaft-leader.default.svc,kv-kuberaft-leader.default.svc.cluster.local,kv-kuberaft-peers,kv-kuberaft-peers.default,kv-kuberaft-peers.default.svc,kv-kuberaft-peers.default.svc.cluster.local,*.kv-kuberaft-peers.default,*.kv-kuberaft-peers.default.svc,*.kv-kuberaft-peers.default.svc.cluster.local,localhost,127.0.0.1,::1,$(KUBERAFT_POD_IP)
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_AUTH_REQUIRED]:
+      is:
+        name: KUBERAFT_AUTH_REQUIRED
+        value: 'false'
     spec.template.spec.containers[kuberaft].env[KUBERAFT_PEER_TLS_CERT]:
       is:
         name: KUBERAFT_PEER_TLS_CERT
@@ -642,22 +625,18 @@ changed:
       is:
         name: KUBERAFT_CLIENT_TLS_CLIENT_CA
         value: /etc/kuberaft/tls/client/ca.crt
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_ENDPOINTS]:
-      is:
-        name: KUBERAFT_ENDPOINTS
-        value: https://localhost:7001
     spec.template.spec.containers[kuberaft].env[KUBERAFT_TLS_CA]:
       is:
         name: KUBERAFT_TLS_CA
         value: /etc/kuberaft/tls/client/ca.crt
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_TLS_CERT]:
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_CLIENT_TLS_REQUIRE]:
       is:
-        name: KUBERAFT_TLS_CERT
-        value: /etc/kuberaft/tls/client/tls.crt
-    spec.template.spec.containers[kuberaft].env[KUBERAFT_TLS_KEY]:
+        name: KUBERAFT_CLIENT_TLS_REQUIRE
+        value: certificate
+    spec.template.spec.containers[kuberaft].env[KUBERAFT_ENDPOINTS]:
       is:
-        name: KUBERAFT_TLS_KEY
-        value: /etc/kuberaft/tls/client/tls.key
+        name: KUBERAFT_ENDPOINTS
+        value: https://localhost:7001
     spec.template.spec.containers[kuberaft].volumeMounts[peer-tls]:
       is:
         name: peer-tls

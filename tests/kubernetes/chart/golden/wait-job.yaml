@@ -43,7 +43,7 @@ added:
             - status
             - --wait=600s
             - --statefulset=kv-kuberaft
-            - --endpoints=http://kv-kuberaft:7001
+            - --endpoints=https://kv-kuberaft:7001
             - --output=table
             resources:
               limits:
@@ -77,6 +77,23 @@ added:
       - statefulsets
       resourceNames:
       - kv-kuberaft
+      verbs:
+      - get
+    - apiGroups:
+      - ''
+      resources:
+      - configmaps
+      resourceNames:
+      - kv-kuberaft-access
+      - kv-kuberaft-cluster
+      verbs:
+      - get
+    - apiGroups:
+      - ''
+      resources:
+      - secrets
+      resourceNames:
+      - kv-kuberaft-administrator
       verbs:
       - get
   RoleBinding *-wait:

@@ -1,2 +1,3 @@
+# On top of: open
 allowedHosts: [kv.example.org]
 adminAccess: network

@@ -1,4 +1,2 @@
 # On top of: backup, tls-secret
-auth:
-  enabled: true
-  adminSecretName: admin
+auth: { enabled: true }

@@ -1,0 +1,1 @@
+restore: { claim: old-archive, toRevision: 7 }

@@ -1,0 +1,1 @@
+tls: { client: { enabled: false } }

@@ -1,0 +1,1 @@
+tls: { dnsNames: [kv.example.org], clusterDomain: example.local }
