@@ -282,4 +282,5 @@ class KuberaftServe(Etcd):
         self.processes.start(f"n{i}", *self.wrappers.get(i, []), self.binary, "serve", f"--name={i + 1}",
                              f"--data-dir={self.folder}/{i}.data", f"--client-addr={self.clients[i]}",
                              f"--peer-addr={self.peers[i]}", f"--initial-cluster={cluster}", "--insecure-peers",
+                             "--auth-required=false",
                              f"--form-cluster={'true' if state == 'new' else 'false'}", "--log-level=warn", *self.flags)
