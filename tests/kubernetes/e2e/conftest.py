@@ -15,7 +15,7 @@ from .rows import Test
 
 IS_INTERRUPTED = pytest.StashKey[bool]()
 # A row inherits the release of the one before it, so the order of the files is fixed. Others come last.
-ORDER = ["install", "outside", "scale", "pods", "upgrade", "nodes", "recovery", "tls", "chaos", "soak", "values", "access",
+ORDER = ["install", "outside", "plain", "scale", "pods", "upgrade", "nodes", "recovery", "tls", "chaos", "soak", "values", "access",
          "documented", "store", "archive", "repair", "helm", "dashboard", "damage", "overlaps", "walk", "changes", "staged"]
 
 

@@ -6,7 +6,7 @@ import re
 import shlex
 import textwrap
 
-from .cluster import Failed
+from .cluster import Failed, command
 
 DOCS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "docs")
 
@@ -34,10 +34,13 @@ def manifests(cluster, page, holds):
     """The objects of that block."""
     text = block(cluster, page, holds)
     # kubectl reads YAML, and one object after the other comes back.
-    read = cluster.kubectl("create", "--dry-run=client", "-o", "json", "-f", "-", input=text)
+    read = command("kubectl", "create", "--dry-run=client", "-o", "json", "-f", "-", input=text)
     decoder, objects = json.JSONDecoder(), []
     while read := read.strip():
         read_object, end = decoder.raw_decode(read)
         objects += read_object.get("items", [read_object])
         read = read[end:]
+    # kubectl fills in its default namespace.
+    for one in objects:
+        one["metadata"].pop("namespace", None)
     return objects

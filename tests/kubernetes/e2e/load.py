@@ -1,5 +1,6 @@
 """The load: `kuberaft chaos watch` in a pod of its own. It writes and reads, judges what it saw, measures gaps."""
 
+import contextlib
 import json
 import http.client
 import time
@@ -7,6 +8,10 @@ import time
 from .cluster import RELEASE, SET, Failed
 
 POD, PORT = "e2e-load", 7070
+# Who the load is: the Secret that it mounts, and the variables that name its files.
+ADMINISTRATOR = {"secret": f"{SET}-administrator", "files": {"KUBERAFT_PEER_SECRET_FILE": "secret", "KUBERAFT_TLS_CA": "ca.crt"}}
+PEER_SECRET = {"secret": f"{SET}-peer", "files": {"KUBERAFT_PEER_SECRET_FILE": "secret"}}
+ANONYMOUS = None
 
 
 class Round:
@@ -29,6 +34,11 @@ class Round:
         kinds = ("failed_requests", "unknown_requests", "failed_requests_by_service")
         return {f"{kind}.{code}": count for kind in kinds for code, count in self.report[kind].items() if count}
 
+    def refusals(self):
+        """The failures that a rollout does not excuse. A client that dials each pod finds the one that is being replaced gone."""
+        excused = ("failed_requests.connect", "failed_requests.broken", "unknown_requests.broken")
+        return {name: count for name, count in self.failures().items() if name not in excused}
+
     def __str__(self):
         whole = "" if self.whole_s is None else f"; whole again after {self.whole_s:.1f} s"
         began = self.report["longest_write_gap_at_ms"] / 1000
@@ -45,6 +55,17 @@ class Load:
     def __init__(self, cluster):
         self.cluster, self.is_running, self.rounds = cluster, False, 0
         self.totals = {"acknowledged_writes": 0, "operations": 0}
+        self.client = ADMINISTRATOR
+
+    @contextlib.contextmanager
+    def as_client(self, client):
+        """For a release whose chart has no Secret for administrators."""
+        self.client = client
+        try:
+            yield
+            self.finish()
+        finally:
+            self.client = ADMINISTRATOR
 
     def node(self):
         return self.cluster.nodes()[-1]
@@ -61,6 +82,12 @@ class Load:
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": POD, "labels": {"app": POD, "of": RELEASE}},
                "spec": {"nodeName": self.node(), "restartPolicy": "Never", "terminationGracePeriodSeconds": 60,
                         "automountServiceAccountToken": False, "containers": [container]}}
+        if self.client:
+            files = self.client["files"]
+            container["env"] = [{"name": name, "value": f"/client/{file}"} for name, file in files.items()]
+            container["volumeMounts"] = [{"name": "client", "mountPath": "/client"}]
+            items = [{"key": file, "path": file} for file in files.values()]
+            pod["spec"]["volumes"] = [{"name": "client", "secret": {"secretName": self.client["secret"], "items": items}}]
         self.cluster.kubectl("apply", "-f", "-", input=json.dumps(pod))
         self.cluster.wait_for("the load", lambda: self.request("GET", "/rounds")[0] == 200)
         self.is_running = True

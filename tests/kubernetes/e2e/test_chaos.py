@@ -3,7 +3,6 @@
 import json
 import signal
 import subprocess
-import tempfile
 
 import pytest
 
@@ -89,18 +88,12 @@ def interrupted(test):
 
 @pytest.mark.fresh
 def test_chaos_authenticated(test):
-    """With authentication, `kuberaft chaos --kube` asks for credentials, and works with the members' secret."""
+    """With required TLS, `kuberaft chaos --kube` finds the release's CA and credential by itself."""
     cluster = test.cluster
     cluster.purge()
-    cluster.install("--set=auth.enabled=true")
+    cluster.install("--set=tls.enabled=true")
     cluster.settle(3)
-    words = chaos(test, ["delete:leader"], BROKEN_S)
-    refused = subprocess.run(words, capture_output=True, text=True, timeout=STUCK_S, check=False)
-    expect(refused.returncode == 1 and "credentials" in refused.stderr, f"without the secret: {refused.stderr}")
-    with tempfile.NamedTemporaryFile("w") as secret:
-        secret.write(cluster.kubectl("get", "secret", f"{SET}-peer", "--template={{.data.secret | base64decode}}"))
-        secret.flush()
-        report = json.loads(command(*words, f"--peer-secret-file={secret.name}"))
-    expect(report["ok"] and all(one["checked"] for one in report["guarantees"]), f"with the secret: {report}")
+    report = json.loads(command(*chaos(test, ["delete:leader"], BROKEN_S)))
+    expect(report["ok"] and all(one["checked"] for one in report["guarantees"]), f"not all was checked: {report}")
     cluster.purge()
     return f"{report['final']['acknowledged_writes']} writes, none lost"

@@ -11,10 +11,10 @@ import pytest
 from docs.pages import ON_KUBERNETES, WALK, blocks, guide_blocks
 
 from .cluster import ROOT, RELEASE, command, pod_name
-from .documented import block
 from .environment import Missing, binary
 from .object_store import BUCKET, PASSWORD, USER, ObjectStore
 from .rows import expect
+from .test_plain import await_archived
 from .test_recovery import back_up, stop_all
 
 MONITORING = "monitoring.coreos.com"
@@ -132,6 +132,7 @@ BEFORE = {
     "The latch": lose_cluster,
     "Scheduled backups": lambda cluster: cluster.exec(pod_name(0), "put", "greeting", "hello"),
     "Restoring a release": lose_release,
+    "Into an existing release": await_archived,
 }
 
 
@@ -142,7 +143,6 @@ def test_guide(test):
     cluster.purge()
     with ObjectStore(test) as store, contextlib.ExitStack() as cleanup:
         reader = Reader(cluster, cleanup)
-        reader.write("restore.yaml", block(cluster, "backup.md", "name: kuberaft-restore"))
         monitoring_types(cluster, cleanup)
         reader.own.update({
             "^helm install .*": rf"\g<0> --set persistence.storageClassName={expandable_class(cluster, cleanup)}",
@@ -150,7 +150,7 @@ def test_guide(test):
             "AWS_REGION=eu-west-1": f"AWS_ENDPOINT_URL={store.endpoint}",
         })
         cleanup.callback(cluster.purge)
-        cleanup.callback(cluster.kubectl, "delete", "--ignore-not-found", "secret/backup-credentials", "pod/kuberaft-restore",
+        cleanup.callback(cluster.kubectl, "delete", "--ignore-not-found", "secret/backup-credentials",
                          "job/backup-now", "job/to-object-store")
         for section, lines in guide_blocks():
             if step := before.pop(section, None):

@@ -13,7 +13,7 @@ from harness.commands import tool
 from .cluster import CHART, RELEASE, ROOT, SET, STUCK_S, Failed, command, pod_name
 from .documented import block
 from .environment import Missing
-from .load import judge
+from .load import ANONYMOUS, judge
 from .rows import expect
 from .test_pods import wipe
 from .test_upgrade import images, is_rolled_out
@@ -46,7 +46,7 @@ def claim_size(cluster, name):
     return cluster.kubectl("get", "pvc", name, "-o", "jsonpath={.spec.resources.requests.storage}")
 
 
-def install_released(test):
+def install_released(test, *more):
     """Installs the previous release's chart with its program, and returns the image."""
     program = os.environ.get("KUBERAFT_RELEASED")
     if not program:
@@ -56,8 +56,7 @@ def install_released(test):
     cluster.purge()
     with tempfile.TemporaryDirectory() as folder:
         command("git", "-C", ROOT, "archive", f"--output={folder}/chart.tgz", f"{RELEASED}:charts")
-        cluster.helm("install", RELEASE, f"{folder}/chart.tgz", *image_values(image),
-                     "--set", "backup.enabled=true,backup.suspend=true")
+        cluster.helm("install", RELEASE, f"{folder}/chart.tgz", *image_values(image), *more)
     cluster.settle(3)
     return image
 
@@ -113,10 +112,16 @@ def read_back(load):
 @pytest.mark.fresh
 def test_helm_rollback(test):
     """From the previous release: upgrade, lose a volume, `helm rollback`, upgrade; then finalize, and roll back too late."""
+    with test.load.as_client(ANONYMOUS):
+        return upgrade_and_roll_back(test)
+
+
+def upgrade_and_roll_back(test):
     cluster = test.cluster
-    old = install_released(test)
+    old = install_released(test, "--set", "backup.enabled=true,backup.suspend=true")
     size = claim_size(cluster, f"{SET}-backup")
-    upgrade = ("upgrade", RELEASE, CHART, *image_values(cluster.image), "--set", f"config.KUBERAFT_FEATURE_LEVEL={TEST_LEVEL}")
+    upgrade = ("upgrade", RELEASE, CHART, *image_values(cluster.image), "--set", f"config.KUBERAFT_FEATURE_LEVEL={TEST_LEVEL}",
+               "--set", "auth.enabled=false")
     roll(test, "upgrade", cluster.image, *upgrade, "--reuse-values")
     cluster.wait_for("the countdown", lambda: any(each.get("finalizes_in_s") for each in rollback_states(cluster)))
     wipe(test, pod_name(1))
@@ -142,9 +147,9 @@ def test_helm_rollback(test):
     return f"back to {RELEASED} with a replaced volume, and forward again; after finalizing, a rollback {late}"
 
 
-def expect_error(cluster, pod, reason):
+def expect_error(cluster, pod, reason, *flags):
     try:
-        found = cluster.exec(pod, "get", "greeting")
+        found = cluster.exec(pod, "get", "greeting", *flags)
     except Failed as error:
         found = str(error)
     expect(reason in found, f"{pod} should respond with '{reason}': {found}")
@@ -167,7 +172,7 @@ def test_parent_chart(test):
             expect([pod.is_ready for pod in cluster.pods().values()] == [True] * 4, f"{helm} did not wait: {cluster.picture()}")
             value = cluster.exec(f"{RELEASE}-etcd-2", "get", "greeting", "--user=root:open-sesame")
             expect(value.strip() == "hello", f"the hook wrote {value}")
-            expect_error(cluster, f"{RELEASE}-etcd-2", "credentials")
+            expect_error(cluster, f"{RELEASE}-etcd-2", "password", "--user=root:wrong")
             expect_error(cluster, f"{RELEASE}-eventstore-0", "there is no key")
             expect(claim_size(cluster, f"{RELEASE}-eventstore-backup") == "27Gi", "a new claim does not fit the backups")
             cluster.kubectl("delete", "pod", "app-writer")

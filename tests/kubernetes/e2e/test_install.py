@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from .cluster import RELEASE, SET, Failed, names, pod_name
+from .cluster import MEMBERS, RELEASE, SET, Failed, names, pod_name
 from .rows import expect
 
 INSTALL_MAX_S = 60
@@ -85,7 +85,7 @@ def test_second_cluster_refused(test):
     before = cluster.cluster_id()
     cluster.scale(0)
     cluster.wait_for("no pods", lambda: not cluster.pods())
-    cluster.kubectl("delete", "pvc", "--all")
+    cluster.kubectl("delete", "pvc", f"--selector={MEMBERS}")
     cluster.kubectl("delete", "statefulset", SET)
     cluster.upgrade("--install")
     began = time.monotonic()

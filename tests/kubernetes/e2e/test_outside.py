@@ -24,9 +24,16 @@ def test_from_outside(test):
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as page:
         try:
             url = page.stdout.readline().strip()
-            expect(re.fullmatch(r"http://127.0.0.1:\d+/ui", url), f"no address was printed: {url}")
-            with urllib.request.urlopen(url.replace("/ui", "/v1/cluster"), timeout=30) as answer:
-                told = answer.read().decode()
+            found = re.fullmatch(r"(?P<origin>http://127.0.0.1:\d+)/ui#login=(?P<token>.+)", url)
+            expect(found, f"no address with a login was printed: {url}")
+
+            def ask(path):
+                request = urllib.request.Request(found["origin"] + path, headers={"Authorization": f"Bearer {found['token']}"})
+                with urllib.request.urlopen(request, timeout=30) as answer:
+                    return answer.read().decode()
+
+            expect("hello" in ask("/v1/kv/outside"), "the page's login does not read the key")
+            told = ask("/v1/cluster")
             expect(told.count('"status":') == 3, f"not all members are seen through one pod: {told}")
         finally:
             page.terminate()

@@ -235,7 +235,8 @@ def test_pods_over_quota(test: Test) -> str:
     """A ResourceQuota keeps two more pods from being created. The Event names them, and its command goes back."""
     cluster = test.cluster
     forget_events(cluster)
-    cluster.kubectl("create", "quota", "pods", "--hard=pods=3")
+    # Three members and the archiver.
+    cluster.kubectl("create", "quota", "pods", "--hard=pods=4")
     try:
         cluster.wait_for("the quota", lambda: cluster.kubectl("get", "quota", "pods", "--output=jsonpath={.status.used}"))
         cluster.scale(5)

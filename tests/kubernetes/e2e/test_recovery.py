@@ -5,13 +5,14 @@ import time
 
 import pytest
 
-from .cluster import RELEASE, SET, LATCH, Failed, names, pod_name
+from .cluster import RELEASE, SET, LATCH, Failed, command, names, pod_name
 from .documented import manifests
+from .environment import binary
 from .object_store import BUCKET, PASSWORD, USER, ObjectStore
 from .rows import expect
 
 BACKUP = f"{SET}-backup"
-BACKUPS_ON = ("--set", "backup.enabled=true,backup.persistence.size=1Gi,backup.keep=2")
+BACKUPS_ON = ("--set", "backup.enabled=true,backup.persistence.size=1Gi,backup.keep=2,archive.enabled=false")
 KEYS = 1000
 
 
@@ -32,15 +33,13 @@ def back_up(cluster, job):
     return json.loads(cluster.kubectl("logs", f"job/{job}"))
 
 
-def look_at_backups(cluster, restore, verb):
-    """What `snapshot list` or `snapshot inspect` say, in the pod of the restore without the member's volume."""
-    pod = json.loads(json.dumps(restore))
-    pod["metadata"]["name"] = f"e2e-{verb}"
-    container = pod["spec"]["containers"][0]
-    container["args"] = ["snapshot", verb, "/backups"]
-    container["volumeMounts"] = [mount for mount in container["volumeMounts"] if mount["name"] == "backups"]
-    pod["spec"]["volumes"] = [volume for volume in pod["spec"]["volumes"] if volume["name"] == "backups"]
-    code, told = cluster.run_pod(pod)
+def look_at_backups(cluster, verb):
+    """What `snapshot list` or `snapshot inspect` say, in a pod with the backups' claim."""
+    container = {"name": verb, "image": cluster.image, "args": ["snapshot", verb, "/backups"],
+                 "volumeMounts": [{"name": "backups", "mountPath": "/backups"}]}
+    spec = {"restartPolicy": "Never", "containers": [container],
+            "volumes": [{"name": "backups", "persistentVolumeClaim": {"claimName": BACKUP}}]}
+    code, told = cluster.run_pod({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"e2e-{verb}"}, "spec": spec})
     expect(code == 0, f"snapshot {verb} ended with {code}: {told}")
     return json.loads(told)
 
@@ -50,18 +49,13 @@ def stop_all(cluster):
     cluster.wait_for("no pods", lambda: not cluster.pods())
 
 
-def restore_steps(cluster, claim, pod):
-    """Docs: from the deletion of the volumes to the full number of members. Returns what the restore says."""
+def restore_steps(cluster):
+    """From the loss of the volumes to the full number of members. Returns what the restore says."""
     cluster.kubectl("delete", "pvc", *(f"data-{name}" for name in names(3)))
-    cluster.kubectl("apply", "-f", "-", input=json.dumps(claim))
-    code, told = cluster.run_pod(pod)
-    expect(code == 0, f"the restore ended with {code}: {told}")
-    cluster.kubectl("patch", "configmap", LATCH, "--type", "merge", "-p", '{"data":{"cluster-id":""}}')
-    cluster.scale(1)
-    cluster.wait_for("the first member", lambda: (found := cluster.pods().get(pod_name(0))) and found.is_ready)
     cluster.scale(3)
+    told = command(binary(), "restore-release", f"--kube={cluster.namespace}/{SET}", "--yes")
     cluster.settle(3)
-    return json.loads(told)
+    return told
 
 
 @pytest.mark.fresh
@@ -78,8 +72,7 @@ def test_backup_and_restore(test):
     backup = back_up(cluster, "e2e-backup")
     backed_up = time.monotonic() - began
     cluster.exec(pod_name(0), "put", "after", "backup")
-    claim, pod = manifests(cluster, "backup.md", "name: kuberaft-restore")
-    listed, inspected = (look_at_backups(cluster, pod, verb) for verb in ("list", "inspect"))
+    listed, inspected = (look_at_backups(cluster, verb) for verb in ("list", "inspect"))
     expect([found["file"] for found in listed] == [backup["file"]] == [inspected["file"]], f"not one backup: {listed}")
 
     stop_all(cluster)
@@ -89,11 +82,12 @@ def test_backup_and_restore(test):
     why = cluster.kubectl("logs", "job/e2e-backup-fails").strip().splitlines()
     expect(why[0].startswith("error: no node provided a snapshot"), f"it does not say why it failed: {why}")
     began = time.monotonic()
-    restored = restore_steps(cluster, claim, pod)
+    restored = restore_steps(cluster)
     took = time.monotonic() - began
-    expect(restored["state_hash"] == backup["state_hash"], f"another state: {restored}, backup {backup}")
-    new = restored["restored"]["cluster_id"]
-    expect(cluster.cluster_id() == cluster.latch() == new != backup["cluster_id"], f"not cluster {new}: {cluster.picture()}")
+    source = f"{backup['keys']} keys of cluster {backup['cluster_id']}, at revision {backup['revision']}"
+    expect(source in restored, f"another state: {restored}, backup {backup}")
+    new = cluster.cluster_id()
+    expect(f"as cluster {new}" in restored and cluster.latch() == new != backup["cluster_id"], f"{restored}: {cluster.picture()}")
     expect(cluster.exec(pod_name(2), "get", "before").strip() == "backup", "a key of the backup is not there")
     expect("there is no key" in lacks(cluster, "after"), "a write after the backup is there")
     cluster.wait_for("the failed backup's next try", lambda: job_counts(cluster, "e2e-backup-fails")[0] == 1)

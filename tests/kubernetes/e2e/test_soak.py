@@ -9,6 +9,8 @@ import pytest
 from .cluster import SET, STUCK_S, Failed, Pod, names, pod_name
 from .rows import expect
 
+# The pods of `bench` have no credentials.
+OPEN = "--set=auth.enabled=false"
 SOAK_S = int(os.environ.get("KUBERAFT_E2E_SOAK", "600"))
 WRITERS = 128
 IDLE_CONNECTIONS = 2000
@@ -160,7 +162,7 @@ def test_soak(test):
     (KUBERAFT_E2E_SOAK seconds): no restart, no leader change, no failed small request, memory below 80 % of the chart's limit."""
     cluster = test.cluster
     cluster.purge()
-    cluster.install("--set", f"config.KUBERAFT_TRAILING_ENTRIES={TRAILING_ENTRIES}")
+    cluster.install(OPEN, "--set", f"config.KUBERAFT_TRAILING_ENTRIES={TRAILING_ENTRIES}")
     cluster.settle(3)
     limit = memory_limit(cluster)
     before = standing(cluster)
@@ -189,7 +191,7 @@ def test_million_keys(test):
     cluster = test.cluster
     cluster.purge()
     # The keys count as 382 MB, because each pays for its deletion too.
-    cluster.install("--set=memoryQuotaBytes=416MiB")
+    cluster.install(OPEN, "--set=memoryQuotaBytes=416MiB")
     cluster.settle(3)
     limit, before = memory_limit(cluster), cluster.starts()
     # A mixed load writes all keys first.
@@ -235,7 +237,7 @@ def test_quota(test):
 def fill_quota(test, flag, value_bytes, *values):
     cluster, peaks = test.cluster, Peaks()
     cluster.purge()
-    cluster.install("--set", f"resources.limits.memory={SMALL_LIMIT}", *values)
+    cluster.install(OPEN, "--set", f"resources.limits.memory={SMALL_LIMIT}", *values)
     cluster.settle(3)
     before = cluster.starts()
 

@@ -61,13 +61,13 @@ def put_secret(cluster, authority):
 
 
 def client_pod(cluster, *arguments):
-    """Runs a client command next to the members, with the files of the Secret in /tls. Returns exit code and output."""
+    """Runs a client command next to the members, with the default application's Secret. Returns exit code and output."""
     container = {"name": "client", "image": cluster.image, "imagePullPolicy": "IfNotPresent", "args": list(arguments),
-                 "volumeMounts": [{"name": "tls", "mountPath": "/tls"}]}
+                 "envFrom": [{"secretRef": {"name": f"{SET}-app"}}], "volumeMounts": [{"name": "app", "mountPath": "/var/run/kuberaft"}]}
     return cluster.run_pod({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "e2e-client"},
         "spec": {"restartPolicy": "Never", "automountServiceAccountToken": False, "containers": [container],
-                 "volumes": [{"name": "tls", "secret": {"secretName": SECRET}}]}})
+                 "volumes": [{"name": "app", "secret": {"secretName": f"{SET}-app"}}]}})
 
 
 @contextlib.contextmanager
@@ -137,10 +137,10 @@ def rotate(cluster, authority):
     return took
 
 
-def struck(cluster, authority):
+def struck(cluster):
     """`kuberaft chaos --kube` from outside, under TLS through port-forward. Returns the write gap (ms)."""
     words = [binary(), "chaos", "--kube", "--namespace", cluster.namespace, "--statefulset", SET,
-             "--faults=delete:leader", "--output=json", f"--tls-ca={authority.path('ca.crt')}"]
+             "--faults=delete:leader", "--output=json"]
     done = subprocess.run(words, capture_output=True, text=True, timeout=STUCK_S)
     expect(done.returncode == 0, f"chaos under TLS: exit code {done.returncode}: {done.stderr[-2000:]}")
     return json.loads(done.stdout)["faults"][0]["write_gap_ms"]["max"]
@@ -159,6 +159,12 @@ def peer_secret(cluster):
     return cluster.api(f"/api/v1/namespaces/{cluster.namespace}/secrets/{PEER_SECRET}").get("data", {})
 
 
+def application_secret(cluster):
+    """The default application's Secret, once the leader has filled it."""
+    data = cluster.api(f"/api/v1/namespaces/{cluster.namespace}/secrets/{SET}-app")["data"]
+    return data if "password" in data else None
+
+
 def only_members_are_served(cluster):
     for name, context in {"no certificate": anyone(), "plain text": None}.items():
         answer, _ = greeting(cluster, context)
@@ -174,6 +180,7 @@ def test_peers_by_default(test):
     cluster.install()
     installed = cluster.settle(3)
     secret, id_before = peer_secret(cluster), cluster.cluster_id()
+    generated = cluster.until("the application's password", lambda: application_secret(cluster))
     expect(secret, "the members left their Secret empty")
     only_members_are_served(cluster)
     cluster.exec(pod_name(0), "put", "kept", "value")
@@ -189,6 +196,8 @@ def test_peers_by_default(test):
     again = cluster.settle(3)
     expect(peer_secret(cluster) not in ({}, secret), "installed again, they have no secret of their own")
     expect(cluster.cluster_id() == id_before, "installed again, it is another cluster")
+    kept = cluster.until("the application's password", lambda: application_secret(cluster))
+    expect(kept == generated, "installed again, it has another CA or password")
     found = cluster.exec(pod_name(2), "get", "kept").strip()
     expect(found == "value", f"a key that was kept holds {found}")
     only_members_are_served(cluster)
@@ -211,8 +220,7 @@ def test_tls(test):
     cluster.settle(3)
     installed = time.monotonic() - began
     cluster.helm("test", RELEASE)
-    https = [f"--endpoints=https://{SET}:7001", "--tls-ca=/tls/ca.crt"]
-    code, told = client_pod(cluster, "put", "over", "https", *https)
+    code, told = client_pod(cluster, "put", "over", "https")
     expect(code == 0, f"a write over https: {told}")
     for key in range(KEYS):
         cluster.exec(pod_name(key % 3), "put", f"key-{key}", f"value-{key}")
@@ -230,9 +238,9 @@ def test_tls(test):
     for key in range(KEYS):
         found = cluster.exec(pod_name(key % 3), "get", f"key-{key}")
         expect(found.strip() == f"value-{key}", f"key-{key} holds {found}")
-    gap_ms = struck(cluster, authority)
+    gap_ms = struck(cluster)
     cluster.settle(3)
-    code, told = client_pod(cluster, "get", "over", *https)
+    code, told = client_pod(cluster, "get", "over")
     expect(code == 0 and told.strip() == "https", f"a read over https: {told}")
     cluster.purge()
     cluster.kubectl("delete", "secret", SECRET)

@@ -140,7 +140,7 @@ def test_dual_stack(test):
     of_pod = [each["ip"] for each in cluster.pods()[pod_name(1)].found["status"]["podIPs"]]
     for address in [*service["clusterIPs"], *of_pod, "127.0.0.1", "::1"]:
         host = f"[{address}]" if ":" in address else address
-        cluster.exec(pod_name(0), "put", "address", address, f"--endpoints={host}:7001")
+        cluster.exec(pod_name(0), "put", "address", address, f"--endpoints={host}:7001", "--peer-secret-file=/var/lib/kuberaft/peer-secret")
     cluster.helm("test", RELEASE)
     cluster.purge()
     return f"the cluster has {' and '.join(service['ipFamilies'])}: written through the Service, at a pod, and at both loopbacks"
