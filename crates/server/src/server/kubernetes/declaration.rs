@@ -158,9 +158,9 @@ impl Declarer {
             None => None,
         };
         let mut applications = applications.unwrap_or_default();
-        // A follower has its source's users.
+        // A follower has its source's users. Its own passwords apply from the promotion on, when no pod should have to wait for them.
         if access.follow().is_passive() {
-            return self.publish(secrets.as_ref(), &[], round).await;
+            return self.publish(secrets.as_ref(), &applications, round).await;
         }
         // What a backup has brought along, or `kuberaft auth apply` has declared before the upgrade, stays until the values take over.
         let lists_nothing = document.lists_nothing();
