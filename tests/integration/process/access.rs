@@ -245,6 +245,58 @@ fn the_common_name_of_a_certificate_is_its_user() {
     assert!(cluster.nodes[0].get("/tenant/k", Consistency::Linearizable).unwrap().is_some());
 }
 
+#[test]
+fn an_optional_certificate_is_verified_and_names_only_a_user_that_has_no_other_credential() {
+    let (authority, cluster) =
+        Authority::start(1, true, &["--client-tls-require=nothing", "--bcrypt-cost=4"]);
+    let tls = format!(
+        "--endpoints=https://{} --tls-ca={}",
+        cluster.addresses()[0],
+        authority.path("ca.crt").display()
+    );
+    let with = |authority: &Authority, name: &str| {
+        authority.sign(name, 2100);
+        let [cert, key] = ["crt", "key"].map(|ending| authority.path(&format!("{name}.{ending}")));
+        format!("{tls} --tls-cert={} --tls-key={}", cert.display(), key.display())
+    };
+    declare_tenants(&cluster);
+    ask(&cluster, &format!("user add carl --no-password {ROOT}")).unwrap();
+    ask(&cluster, &format!("user grant carl a {ROOT}")).unwrap();
+    let token = ask(&cluster, &format!("auth login {ANN}")).unwrap();
+    fs::write(cluster.directory.path().join("token"), token).unwrap();
+
+    let carl = with(&authority, "carl");
+    for credentials in [ANN, &format!("{ANN} {tls}"), &format!("--token-file=token {tls}"), &carl] {
+        assert!(ask(&cluster, &format!("get a/1 {credentials}")).unwrap().starts_with("private-value"));
+        refused(&cluster, &format!("get b/1 {credentials}"), "403 forbidden");
+    }
+    ask(&cluster, &format!("get b/1 {BOB} {carl}")).expect("a password counts before a certificate");
+    refused(&cluster, &format!("get a/1 {tls}"), "401 unauthenticated");
+    for name in ["root", "ann", "system:serviceaccount:team:app"] {
+        refused(&cluster, &format!("get a/1 {}", with(&authority, name)), "401 unauthenticated");
+    }
+    let other = Authority::new();
+    let said =
+        cluster.command(&format!("get a/1 {ANN} {}", with(&other, "carl")).split(' ').collect::<Vec<_>>());
+    let error = String::from_utf8_lossy(&said.stderr);
+    assert!(!said.status.success() && error.contains("UnknownCA"), "{error}");
+}
+
+#[test]
+fn the_status_names_a_full_tenant_to_those_who_may_see_its_quota() {
+    let cluster = Cluster::start_with(1, &["--bcrypt-cost=4"]);
+    declare_tenants(&cluster);
+    let is_named = |user: &str| {
+        let status =
+            cluster.command(&format!("status -o table {user}").split_whitespace().collect::<Vec<_>>());
+        String::from_utf8_lossy(&status.stdout).contains("Tenant a is near its quota: 2 of 2 keys")
+    };
+    until("the status names the tenant", || is_named(ROOT).then_some(()));
+    assert_eq!([ANN, BOB, ""].map(is_named), [true, false, false]);
+    ask(&cluster, &format!("del a/2 {ANN}")).unwrap();
+    assert!(!is_named(ROOT));
+}
+
 fn projected_token(key: &rcgen::KeyPair, account: &str, audience: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let claims = json!({"iss": "k8s", "aud": [audience], "sub": format!("system:serviceaccount:{account}"), "exp": now + 3600});

@@ -507,3 +507,76 @@ fn access_settings_that_lack_their_counterpart_are_refused() {
         assert!(refusal(args).contains(message), "{args}: {}", refusal(args));
     }
 }
+
+/// The flags by which the members of a release generate their credentials.
+const RELEASE: &str = "--auth-configmap=kv-access --kube-credentials=kv-credentials";
+const SERVER_TLS: &str = "--client-tls-cert=c --client-tls-key=k";
+
+#[test]
+fn a_node_that_other_hosts_can_reach_is_closed_to_them_unless_it_is_opened() {
+    use crate::service::OpenTo::{AsDeclared, Everyone, Nobody, Trusted};
+    for (args, unset) in [
+        ("", Everyone),
+        ("--client-addr=localhost:7001", Everyone),
+        ("--client-addr=[::1]:7001", Everyone),
+        ("--client-addr=0.0.0.0:7001", Trusted),
+        ("--client-addr=[::]:7001", Trusted),
+        ("--client-addr=:7001", Trusted),
+        ("--client-addr=10.0.0.1:7001", Trusted),
+        ("--client-addr=kv.example:7001", Trusted),
+        ("--etcd-addr=0.0.0.0:2379", Trusted),
+        (POD, Trusted),
+        (&format!("{POD} {RELEASE}"), AsDeclared),
+    ] {
+        let open_to = |more: &str| load(&format!("{args} {more}")).unwrap().access.auth.open_to;
+        let found = ["", "--auth-required=false", "--auth-required=true", "--auth-required"].map(open_to);
+        assert_eq!(found, [unset, Everyone, Nobody, Nobody], "{args}");
+    }
+    let by_variable = |value| load_env("--client-addr=:7001", "KUBERAFT_AUTH_REQUIRED", value).unwrap();
+    assert_eq!(["false", ""].map(|value| by_variable(value).access.auth.open_to), [Everyone, Trusted]);
+}
+
+#[test]
+fn the_client_port_demands_what_its_files_imply_unless_it_is_told() {
+    let verifying = format!("{SERVER_TLS} --client-tls-client-ca=ca");
+    let issuing = format!("{POD} {RELEASE} --kube-tls-names=kv,kv.ns.svc");
+    // Whether it serves plain text next to TLS, and whether a certificate is verified but not required.
+    for (args, required, expected) in [
+        ("", "", (false, false)),
+        ("", "nothing", (false, false)),
+        (SERVER_TLS, "", (false, false)),
+        (SERVER_TLS, "tls", (false, false)),
+        (SERVER_TLS, "nothing", (true, false)),
+        (&verifying, "", (false, false)),
+        (&verifying, "certificate", (false, false)),
+        (&verifying, "tls", (false, true)),
+        (&verifying, "nothing", (true, true)),
+        (&issuing, "", (true, true)),
+        (&issuing, "tls", (false, true)),
+        (&issuing, "certificate", (false, false)),
+    ] {
+        let config = load_env(args, "KUBERAFT_CLIENT_TLS_REQUIRE", required).unwrap();
+        let is_optional = config.ports.client_tls.is_certificate_optional;
+        assert_eq!((config.serves_plain_text, is_optional), expected, "{args} {required}");
+        assert_eq!(config.access.auth.is_certificate_optional, is_optional, "{args} {required}");
+    }
+    assert_eq!(load(&issuing).unwrap().release.tls_names, ["kv", "kv.ns.svc"]);
+}
+
+#[test]
+fn a_demand_that_the_client_port_cannot_meet_is_refused() {
+    for (args, message) in [
+        ("--client-tls-require=tls", "--client-tls-require also needs --client-tls-cert"),
+        (&format!("{SERVER_TLS} --client-tls-require=certificate"), "also needs --client-tls-client-ca"),
+        ("--client-tls-require=always", "nothing, tls, certificate"),
+        (&format!("{POD} --kube-tls-names=kv"), "--kube-tls-names needs --kube-credentials"),
+        (&format!("{POD} --kube-credentials=c"), "--kube-credentials needs --auth-configmap"),
+        (
+            &format!("{POD} {RELEASE} --kube-tls-names=kv {SERVER_TLS}"),
+            "cannot be used with --client-tls-cert",
+        ),
+        (RELEASE, "needs --discovery kube"),
+    ] {
+        assert!(refusal(args).contains(message), "{args}: {}", refusal(args));
+    }
+}

@@ -1,3 +1,5 @@
+//! How the secrets of a release are generated, rotated and read.
+
 use std::sync::Arc;
 
 use tokio::net::{TcpListener, TcpStream};
