@@ -146,7 +146,7 @@ def main() -> None:
         output(kubectl, "create", "--filename=class.json")
         for name, helm in helms.items():
             check_grown_by_value(Release(helm, kubectl, f"{name}-value", f"--set={ENABLED}"))
-            check_grown_by_kubectl(Release(helm, kubectl, f"{name}-kubectl"))
+            check_grown_by_kubectl(Release(helm, kubectl, f"{name}-kubectl", "--set=archive.enabled=false"))
             check_rollbacks(Release(helm, kubectl, f"{name}-no-hooks", f"--set={ENABLED}", "--no-hooks"))
             check_unused(Release(helm, kubectl, f"{name}-unused", f"--set={ENABLED}"))
             for commit in RELEASED:

@@ -48,15 +48,15 @@ def start_pods(release):
         output(release.kubectl, "patch", "pod", name, "--subresource=status", "--patch", json.dumps({"status": status}))
 
 
-def expect_refusal(release, value, reason):
+def expect_refusal(release, value, reason, values="--reuse-values"):
     try:
-        said = output(*release.set(value))
+        said = output(*release.upgrade(values, f"--set={value}"))
     except Failed as error:
         said = str(error)
     if reason not in said or "Nothing was changed" not in said:
         raise Failed(f"{value} is not refused with '{reason}': {said}")
     # Only a dry run, because Kubernetes rejects some of these changes itself.
-    output(*release.set(f"{value},{re.search(r'skipChecks[.][A-Za-z]+=true', said)[0]}"), "--dry-run=server")
+    output(*release.upgrade(values, f"--set={value},{re.search(r'skipChecks[.][A-Za-z]+=true', said)[0]}"), "--dry-run=server")
 
 
 def check_refusals(release):
@@ -93,7 +93,7 @@ def check_open(release):
         expect_refusal(release, "image.tag=next", choice)
     release.expect(release.set("image.tag=open,auth.enabled=false"), 3, "open")
     output(release.kubectl, "get", "secret", f"{release.name}-kuberaft-app")
-    expect_refusal(release, "auth.enabled=null", "skipChecks.access")
+    expect_refusal(release, "image.tag=next", "skipChecks.access", values="--reset-values")
     release.expect(release.set("image.tag=closed,auth.enabled=true"), 3, "closed")
     release.expect(release.upgrade("--set=image.tag=default"), 3, "default")
 
