@@ -63,7 +63,7 @@ pub(in crate::cli) struct RestoreReleaseFlags {
 
 /// Refuses a mistake before any pod is stopped. The pod parses the time again.
 fn valid_time(text: &str) -> Result<String, String> {
-    parse_time(text).map(|_| text.to_owned()).map_err(|error| error.to_string())
+    parse_time(text).map(|_| text.to_owned()).map_err(ToString::to_string)
 }
 
 impl RestoreReleaseFlags {

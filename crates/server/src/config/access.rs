@@ -71,10 +71,9 @@ impl GivenAccess {
         let has_guarded_source = node.source.as_ref().is_some_and(|source| source.tls.identity.is_some());
         Ok(match self.is_required {
             Some(true) => OpenTo::Nobody,
-            Some(false) => OpenTo::Everyone,
             None if node.release.secret.is_some() => OpenTo::AsDeclared,
             None if is_reachable && (!is_etcd || has_guarded_source) => OpenTo::Trusted,
-            None => OpenTo::Everyone,
+            Some(false) | None => OpenTo::Everyone,
         })
     }
 

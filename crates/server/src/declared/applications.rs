@@ -68,7 +68,7 @@ impl AccessDocument {
         {
             Some(known) => known.roles.push(role),
             None => {
-                self.service_accounts.push(DocumentAccount { namespace, name: account, roles: vec![role] })
+                self.service_accounts.push(DocumentAccount { namespace, name: account, roles: vec![role] });
             }
         }
     }
@@ -86,10 +86,9 @@ mod tests {
         let applications = r#"[
             {"name": "shop", "namespace": "shop", "secretName": "a", "prefix": "/shop/", "maxBytes": "1MiB"},
             {"name": "front", "namespace": "web", "secretName": "b", "prefix": "", "serviceAccount": "front"}]"#;
-        Application::parse_all(applications)
-            .unwrap()
-            .iter()
-            .for_each(|application| document.add(application));
+        for application in Application::parse_all(applications).unwrap() {
+            document.add(&application);
+        }
         let declaration = document.with_files(std::path::Path::new("")).unwrap();
         let users: Vec<_> =
             declaration.users.iter().map(|user| format!("{} {}", user.name, user.roles.join(","))).collect();

@@ -131,6 +131,9 @@ impl RecoveryAdmin {
     }
 
     /// Creates the first member's claim, runs `pod` on it with these further `flags`, and returns all that it printed.
+    ///
+    /// # Panics
+    /// Never: the node affinity that it parses is its own.
     pub async fn restore_in_pod(
         &self,
         release: &Release,

@@ -9,7 +9,7 @@ use super::release::Release;
 use super::{AppliedAccess, KubeError, LatchMap, answer};
 use crate::config::Setting;
 
-/// A StatefulSet that is waited for. Needs the right to `get` it. With the right to get its ConfigMaps, its declared access is
+/// A StatefulSet that is waited for. Needs the right to `get` it. With the right to get each ConfigMap, its declared access is
 /// waited for too.
 pub struct StatefulSetRollout {
     stateful_sets: Api<StatefulSet>,

@@ -117,21 +117,7 @@ impl Listening {
             );
             servers.push(tokio::spawn(tasks.watched_until(name, http_stop.subscribe(), serving)));
         }
-        let bound = |setting| listeners.address(setting).map(tracing::field::display);
-        tracing::info!(
-            name = %config.name,
-            clients = client_addr,
-            peers = bound(Setting::PeerAddr),
-            ops = bound(Setting::OpsAddr),
-            etcd = bound(Setting::EtcdAddr),
-            version = env!("CARGO_PKG_VERSION"),
-            "started"
-        );
-        if config.access.auth.open_to == OpenTo::Trusted && tls.client.is_none() {
-            tracing::info!(
-                "other hosts get no keys until authentication is enabled; --auth-required=false opens the cluster to them"
-            );
-        }
+        log_start(&config, listeners, &client_addr, &tls);
         let ports = ClientPorts { service: Arc::clone(&service), servers, stop: http_stop };
         let listening = Self {
             config,
@@ -146,6 +132,24 @@ impl Listening {
             peers_stop: watch::Sender::new(false),
         };
         Ok((listening, ports))
+    }
+}
+
+fn log_start(config: &NodeSettings, listeners: &Listeners, client_addr: &str, tls: &Tls) {
+    let bound = |setting| listeners.address(setting).map(tracing::field::display);
+    tracing::info!(
+        name = %config.name,
+        clients = client_addr,
+        peers = bound(Setting::PeerAddr),
+        ops = bound(Setting::OpsAddr),
+        etcd = bound(Setting::EtcdAddr),
+        version = env!("CARGO_PKG_VERSION"),
+        "started"
+    );
+    if config.access.auth.open_to == OpenTo::Trusted && tls.client.is_none() {
+        tracing::info!(
+            "other hosts get no keys until authentication is enabled; --auth-required=false opens the cluster to them"
+        );
     }
 }
 

@@ -170,7 +170,9 @@ impl Declarer {
             && !round.notes.has_declared;
         applications
             .retain(|application| can_be_declared(application, access, secrets.as_ref(), inherits, round));
-        applications.iter().for_each(|application| document.add(application));
+        for application in &applications {
+            document.add(application);
+        }
 
         let ResolvedAccess { mut declaration, unread } = self.read_passwords(&document).await?;
         let by_default = self.is_closed_by_default
