@@ -66,6 +66,8 @@ fn examples() -> Vec<Submission> {
         roles: [(role(), vec![permission.clone()])].into(),
         quotas: [(role(), quota.clone())].into(),
     };
+    let mut rotated = declaration.clone();
+    rotated.users.values_mut().for_each(|user| user.password_hash = Some("next".into()));
     let changes = [
         AccessChange::AddUser("bob".into(), None),
         AccessChange::Declare(Box::new(declaration)),
@@ -77,6 +79,7 @@ fn examples() -> Vec<Submission> {
         AccessChange::TrustSigner([7; 32]),
         AccessChange::RaiseAlarm(7),
         AccessChange::ClearAlarm(7),
+        AccessChange::DeclareRotating(Box::new(rotated), [name()].into()),
     ];
     let by_member = |change| Submission {
         principal: Some(Principal::Member),

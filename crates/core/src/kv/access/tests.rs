@@ -2,6 +2,7 @@
 
 mod growth;
 mod logouts;
+mod rotation;
 
 use std::collections::BTreeSet;
 
