@@ -98,7 +98,7 @@ applications:
 
 auth:
   # true requires an authorized user for every request (docs/access.md), and false opens the release to every client. null is
-  # true for a new release, unless its clients need certificates; an open one must choose before it is upgraded
+  # true for a new release, unless its clients need certificates. An open one, or a secondary of an open source, must choose
   enabled: null  # rollout
   # Roles, each with a name and permissions, for example {name: app, permissions: [{prefix: /app/, access: readwrite}]}
   roles: []  # at once
@@ -360,7 +360,7 @@ metrics:
       peerSeconds: 0.1  # at once
       # KuberaftProposalsFailing: failed writes
       failuresPerSecond: 1  # at once
-      # KuberaftNearQuota, KuberaftNearMemoryQuota: fraction of the quota
+      # KuberaftNearQuota, KuberaftNearMemoryQuota, KuberaftTenantNearQuota: fraction of the quota
       quotaRatio: 0.8  # at once
       # KuberaftMemoryHigh: fraction of resources.limits.memory. The alert is omitted if there is no limit
       memoryRatio: 0.85  # at once
