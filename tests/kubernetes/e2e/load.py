@@ -35,9 +35,9 @@ class Round:
         return {f"{kind}.{code}": count for kind in kinds for code, count in self.report[kind].items() if count}
 
     def refusals(self):
-        """The failures that a rollout does not excuse. A client that dials each pod finds the one that is being replaced gone."""
-        excused = ("failed_requests.connect", "failed_requests.broken", "unknown_requests.broken")
-        return {name: count for name, count in self.failures().items() if name not in excused}
+        """The failures that replacing a pod does not explain. The load counts each attempt, also one that a client would repeat:
+        an open connection ends with its pod, and whoever dials that pod itself finds it gone."""
+        return {name: count for name, count in self.failures().items() if not name.endswith(".broken") and name != "failed_requests.connect"}
 
     def __str__(self):
         whole = "" if self.whole_s is None else f"; whole again after {self.whole_s:.1f} s"
