@@ -46,7 +46,7 @@ fn assert_means(line: &str, serve_flags: &str) {
 }
 
 const DEFAULTS: &str = " --heartbeat-interval=100ms --election-timeout=1s --log-format=json --insecure-peers=true \
-                        --admin-access=network --allowed-hosts=*";
+                        --admin-access=network --allowed-hosts=* --auth-required=false";
 const TLS: &str = "--cert-file=s.crt --key-file=s.key --listen-client-urls=https://a:1";
 
 #[test]
@@ -75,6 +75,29 @@ fn the_flags_of_etcd_mean_what_those_of_serve_mean() {
     let everywhere = "etcd --advertise-client-urls=http://0.0.0.0:1 --listen-peer-urls=http://0.0.0.0:2 \
                       --initial-advertise-peer-urls=http://0.0.0.0:2 --initial-cluster=default=http://0.0.0.0:2";
     assert_eq!(start(everywhere).unwrap().0.config.advertise_client_addr, "127.0.0.1:1".parse().ok());
+}
+
+#[test]
+fn the_client_port_is_open_as_in_etcd_unless_a_secondary_would_lend_its_certificate() {
+    use kuberaft_node::service::OpenTo::{Everyone, Trusted};
+    let folder = tempfile::tempdir().unwrap();
+    let [cert, key] = ["crt", "key"].map(|name| folder.path().join(name).display().to_string());
+    let made = rcgen::generate_simple_self_signed(["source".to_owned()]).unwrap();
+    std::fs::write(&cert, made.cert.pem()).unwrap();
+    std::fs::write(&key, made.signing_key.serialize_pem()).unwrap();
+    let follows = &*format!("KUBERAFT_FOLLOW=https://source:2379 KUBERAFT_FOLLOW_TLS_CA={cert}");
+    let shows = format!("{follows} KUBERAFT_FOLLOW_TLS_CERT={cert} KUBERAFT_FOLLOW_TLS_KEY={key}");
+    for (variables, expected) in [
+        ("", Everyone),
+        (follows, Everyone),
+        (&shows, Trusted),
+        (&format!("{shows} KUBERAFT_AUTH_REQUIRED=false"), Everyone),
+    ] {
+        let line = format!(
+            "{variables} etcd --listen-client-urls=http://0.0.0.0:1 --advertise-client-urls=http://a:1"
+        );
+        assert_eq!(start(&line).unwrap().0.config.access.auth.open_to, expected, "{variables}");
+    }
 }
 
 const PEERS: &str = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=a";

@@ -1,6 +1,8 @@
 //! Managing users, roles and tenant quotas.
 
 mod differences;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
