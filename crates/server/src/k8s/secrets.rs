@@ -41,7 +41,7 @@ pub struct AdministratorAccess {
 /// Never shows the secret.
 impl std::fmt::Debug for AdministratorAccess {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("AdministratorAccess")
+        f.write_str("AdministratorAccess { .. }")
     }
 }
 

@@ -153,7 +153,8 @@ async fn neither_a_port_nor_a_connector_resumes_a_session() {
             ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions).unwrap();
         let usual_server =
             Arc::new(builder.with_no_client_auth().with_cert_resolver(Arc::clone(&own_server.cert_resolver)));
-        let own_client = reloaded::ReloadedConfig::new(&authority.trusting()).unwrap().current().await;
+        let own_client =
+            reloaded::ReloadedConfig::new(&authority.trusting(), None, None).unwrap().current().await;
 
         assert!(resumes(usual_client(), Arc::clone(&usual_server)).await, "{version:?}: the control");
         assert!(!resumes(usual_client(), own_server).await, "{version:?}");

@@ -49,12 +49,12 @@ impl Guarded {
         logins.map(|login| {
             let mut hub = WatchHub::new(&self.store);
             let watcher = hub.watch(Keys::prefix(b"a/"), None);
-            let watches = hub.authorize(watcher, &self.store, login);
+            let checked = hub.authorize(watcher, &self.store, login);
             let write =
                 Submission { principal: Some(login.clone()), ..Command::from(put("a/k", "v")).into() };
-            assert_eq!(self.submit(&write).map(drop), watches);
-            assert!(matches!(watches, Ok(()) | Err(InvalidToken)), "{watches:?}");
-            watches.is_ok()
+            assert_eq!(self.submit(&write).map(drop), checked);
+            assert!(matches!(checked, Ok(()) | Err(InvalidToken)), "{checked:?}");
+            checked.is_ok()
         })
     }
 }
