@@ -47,7 +47,12 @@ impl Release {
     pub(super) fn requires_tls(&self) -> bool {
         match self.setting(Setting::ClientTlsRequire) {
             Some(required) => required != "nothing",
-            None => self.setting(Setting::ClientTlsCert).is_some(),
+            // A StatefulSet that is not the chart's may name its container otherwise, or take the path from a ConfigMap.
+            None => {
+                let name = Setting::ClientTlsCert.variable();
+                let containers = self.pod_spec().into_iter().flat_map(|pod| &pod.containers);
+                containers.flat_map(|container| container.env.iter().flatten()).any(|env| env.name == name)
+            }
         }
     }
 
