@@ -45,15 +45,13 @@ impl Release {
 
     /// Whether the client port refuses plain text.
     pub(super) fn requires_tls(&self) -> bool {
-        match self.setting(Setting::ClientTlsRequire) {
-            Some(required) => required != "nothing",
-            // A StatefulSet that is not the chart's may name its container otherwise, or take the path from a ConfigMap.
-            None => {
-                let name = Setting::ClientTlsCert.variable();
-                let containers = self.pod_spec().into_iter().flat_map(|pod| &pod.containers);
-                containers.flat_map(|container| container.env.iter().flatten()).any(|env| env.name == name)
-            }
+        if let Some(required) = self.setting(Setting::ClientTlsRequire) {
+            return required != "nothing";
         }
+        // A StatefulSet that is not the chart's may name its container otherwise, or take the path from a ConfigMap.
+        let name = Setting::ClientTlsCert.variable();
+        let containers = self.pod_spec().into_iter().flat_map(|pod| &pod.containers);
+        containers.flat_map(|container| container.env.iter().flatten()).any(|env| env.name == name)
     }
 
     /// Whether the members issue the client port's certificates themselves.
