@@ -90,15 +90,15 @@ allowedHosts: []  # rollout
 adminAccess: loopback  # rollout
 
 # Applications by name, for example shop: {namespace: shop, maxBytes: 1GiB}. Each gets a user for its prefix, which defaults to
-# /NAME/, and a Secret in its namespace (docs/applications.md). The other fields are maxKeys, serviceAccount and secretName
+# /NAME/, and a Secret in its namespace (docs/applications.md). The other fields are maxKeys, serviceAccount, secretName and enabled
 applications:
-  # The default application may use all keys; `app: null` removes it
+  # The default application may use all keys; `app: {enabled: false}` removes it
   app:
     prefix: ""  # at once
 
 auth:
   # true requires an authorized user for every request (docs/access.md), and false opens the release to every client. null is
-  # true for a new release, unless its clients need certificates. An open one, or a secondary of an open source, must choose
+  # true for a new release, unless its clients need certificates and it has no application but `app`. An open one, or a secondary of an open source, must choose
   enabled: null  # rollout
   # Roles, each with a name and permissions, for example {name: app, permissions: [{prefix: /app/, access: readwrite}]}
   roles: []  # at once

@@ -12,8 +12,8 @@ missing although nobody has removed it. No single value shows that, because a us
 {{- define "kuberaft.applications" -}}
 {{- $given := deepCopy (default dict .Values.applications) }}
 {{- $default := dict "prefix" "" }}
-{{- if and (include "kuberaft.applications.hasOldDefaults" .) (not (hasKey $given "app")) }}
-{{- $_ := set $given "app" $default }}
+{{- if and (include "kuberaft.applications.hasOldDefaults" .) (kindIs "map" (dig "app" dict $given)) }}
+{{- $_ := set $given "app" (merge (dig "app" dict $given) $default) }}
 {{- end }}
 {{- $users := dict }}
 {{- range (.Values.auth).users }}
@@ -21,8 +21,11 @@ missing although nobody has removed it. No single value shows that, because a us
 {{- end }}
 {{- $all := list }}
 {{- range $name, $entry := $given }}
+{{- /* null removes an entry too, but Helm forgets a null under --reuse-values. */}}
+{{- $isRemoved := or (kindIs "invalid" $entry) (eq (toString (default dict $entry).enabled) "false") }}
+{{- $entry = omit (default dict $entry) "enabled" }}
 {{- $isDefault := and (eq $name "app") (deepEqual $entry $default) }}
-{{- if not (or (kindIs "invalid" $entry) (and $isDefault (hasKey $users $name))) }}
+{{- if not (or $isRemoved (and $isDefault (hasKey $users $name))) }}
 {{- $one := dict "name" $name "namespace" $.Release.Namespace "prefix" (printf "/%s/" $name) }}
 {{- $_ := set $one "secretName" (printf "%s-%s" (include "kuberaft.fullname" $) $name) }}
 {{- range $field, $value := $entry }}
@@ -45,6 +48,7 @@ missing although nobody has removed it. No single value shows that, because a us
 {{- range list "peer" "ca" "credentials" "administrator" "client-tls" "peer-tls" }}
 {{- $_ := set $secrets (printf "%s/%s-%s" $.Release.Namespace (include "kuberaft.fullname" $) .) "the release" }}
 {{- end }}
+{{- $quotas := default list (.Values.auth).quotas }}
 {{- range $one := include "kuberaft.applications" . | fromJsonArray }}
 {{- $secret := printf "%s/%s" .namespace .secretName }}
 {{- with get $secrets $secret }}
@@ -56,10 +60,14 @@ missing although nobody has removed it. No single value shows that, because a us
 {{- fail (printf "applications.%s: auth.users has a user of this name; rename one of them" .name) }}
 {{- end }}
 {{- end }}
-{{- range ($.Values.auth).quotas }}
-{{- if and (or (hasKey $one "maxBytes") (hasKey $one "maxKeys")) (or (eq .name $one.name) (eq (toString .prefix) $one.prefix)) }}
-{{- fail (printf "applications.%s: the quota %s of auth.quotas has the same name or prefix; remove one of them" $one.name .name) }}
+{{- if or (hasKey $one "maxBytes") (hasKey $one "maxKeys") }}
+{{- range $quotas }}
+{{- $overlaps := and (kindIs "string" .prefix) (or (hasPrefix .prefix $one.prefix) (hasPrefix $one.prefix .prefix)) }}
+{{- if or $overlaps (eq .name $one.name) }}
+{{- fail (printf "applications.%s: the quota %s has the same name or an overlapping prefix; remove the limits of one of them" $one.name .name) }}
 {{- end }}
+{{- end }}
+{{- $quotas = append $quotas $one }}
 {{- end }}
 {{- end }}
 {{- end }}

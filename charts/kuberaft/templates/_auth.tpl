@@ -38,11 +38,15 @@
 
 {{/*
 "true" if the members serve clients while authentication is disabled. A release whose clients all need a certificate is closed
-already, so it gets no authentication unless the values ask for it.
+already, so it gets no authentication unless the values ask for it, or for an application's prefix.
 */}}
 {{- define "kuberaft.auth.isOpen" -}}
 {{- $enabled := (.Values.auth).enabled }}
-{{- if ternary (not $enabled) (include "kuberaft.tls.requiresCertificate" .) (kindIs "bool" $enabled) }}true{{ end }}
+{{- $needsNone := include "kuberaft.tls.requiresCertificate" . }}
+{{- range include "kuberaft.applications" . | fromJsonArray }}
+{{- $needsNone = and $needsNone .isDefault }}
+{{- end }}
+{{- if ternary (not $enabled) $needsNone (kindIs "bool" $enabled) }}true{{ end }}
 {{- end }}
 
 {{/*

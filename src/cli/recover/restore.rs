@@ -209,7 +209,8 @@ impl ReleaseRestore<'_> {
                 VolumeContent::Nothing => {}
                 VolumeContent::Member(data) => {
                     return Ok(Some(format!(
-                        "the volume of {member} holds data of cluster {}. Use `kuberaft recover`, or delete its claim first",
+                        "the volume of {member} holds data of cluster {}. If a scale-down has left it, it is older than the archive: \
+                         delete its claim first. If its member served until the loss, use `kuberaft recover`",
                         data.old_cluster_id
                     )));
                 }

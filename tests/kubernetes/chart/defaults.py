@@ -63,7 +63,8 @@ def check_no_secrets(helm: str) -> None:
 
 def check_access(helm: str) -> None:
     for values, is_open in (("", False), ("auth.enabled=true", False), ("auth.enabled=false", True), ("tls.enabled=true", False),
-                            (OWN_CERTIFICATES, True), (f"{OWN_CERTIFICATES},auth.enabled=true", False)):
+                            (OWN_CERTIFICATES, True), (f"{OWN_CERTIFICATES},auth.enabled=true", False),
+                            (f"{OWN_CERTIFICATES},applications.shop.maxKeys=1", False)):
         env = member_env(render(helm, values))
         found = (env.get("KUBERAFT_AUTH_REQUIRED") == "false", env.get("KUBERAFT_KUBE_CREDENTIALS"))
         expect(f"the members' access with '{values}'", found, (is_open, f"{FULL_NAME}-credentials"))
@@ -72,7 +73,7 @@ def check_access(helm: str) -> None:
 def check_applications(helm: str) -> None:
     default = render(helm)
     expect("the default prefixes", applications(default), {"app": ""})
-    for values in ("applications.app=null", "auth.users[0].name=app"):
+    for values in ("applications.app=null", "applications.app.enabled=false", "auth.users[0].name=app"):
         found = render(helm, values)
         expect(f"the default application with {values}", (applications(found), "Secret *-app" in found), ({}, False))
 
@@ -107,6 +108,7 @@ def check_reused_values(helm: str) -> None:
             (reused, "tls.dnsNames={kv.example.org},tls.clusterDomain=example.local", ["app"]),
             (reused, "restore.claim=old", ["app"]),
             (reused, "applications.app=null", []),
+            (reused, "applications.app.enabled=false", []),
             (CHART, "applications.app=null,tls.dnsNames=null", []),
             (CHART, "applications.app=null,auth.adminSecretName=admin", []),
         ):

@@ -209,7 +209,8 @@ impl Declarer {
         self.publish(secrets.as_ref(), &applications, round).await
     }
 
-    /// Returns the release's secrets, with a password for each application. If their Secret fails, this member's copy stands in.
+    /// Returns the release's secrets, with a password for each application, and fills the administrators' Secret.
+    /// If their own Secret fails, this member's copy stands in.
     async fn current_secrets(
         &self,
         applications: &[Application],
@@ -226,6 +227,13 @@ impl Declarer {
             held.current()
         })?;
         round.generation = secrets.generation();
+        // Before the declaration, so that a mistake in it does not lock the administrators out.
+        match held.ca(&secrets) {
+            Ok(ca) => {
+                round.errors.extend(self.kube.fill_administrator_secret(&secrets, ca.as_deref()).await.err())
+            }
+            Err(error) => round.errors.push(error),
+        }
         Some(secrets)
     }
 
@@ -243,7 +251,7 @@ impl Declarer {
         resolved.map_err(|error| error.to_string())
     }
 
-    /// Fills the Secrets of the administrators and of `applications`. The chart has rendered their other keys.
+    /// Fills the Secrets of `applications`. The chart has rendered their other keys.
     async fn publish(
         &self,
         secrets: Option<&ReleaseSecrets>,
@@ -252,7 +260,6 @@ impl Declarer {
     ) -> Result<(), String> {
         let Some((held, secrets)) = self.secrets.as_ref().zip(secrets) else { return Ok(()) };
         let ca = held.ca(secrets)?;
-        round.errors.extend(self.kube.fill_administrator_secret(secrets, ca.as_deref()).await.err());
         for application in applications {
             let password = secrets.passwords.get(&application.name).map(|password| password.text.as_bytes());
             let data = [("ca.crt", ca.as_deref()), ("password", password), ("ETCDCTL_PASSWORD", password)];
@@ -324,7 +331,7 @@ fn completed(
     // Authentication needs a root. A secret administers a release, so its values need not declare one.
     let has_root = declaration.users.iter().any(|user| user.name == ROOT)
         || user_named(access, ROOT).is_some_and(|root| !root.is_declared());
-    if declaration.enabled == Some(true) && !has_root {
+    if declaration.enabled.unwrap_or(access.is_enabled()) && !has_root {
         declaration.users.push(UserDeclaration {
             name: ROOT.into(),
             password: None,
