@@ -19,8 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(9);
 /// A busy machine must not cause an election, which a write without an idempotency key may not survive.
 const STEADY: &str = "--election-timeout=3s";
 
-/// Commands that only save `--endpoints`, or that have a test of their own below.
-const ELSEWHERE: [&str; 3] = ["archive", "chaos-watch", "context-set"];
+/// Commands that only save `--endpoints`, that have a test of their own below, or that run only against a Helm release.
+const ELSEWHERE: [&str; 6] =
+    ["archive", "chaos-watch", "context-set", "rotate-administrator", "rotate-ca", "rotate-password"];
 
 /// Commands with their arguments. The groups run side by side. After `=>` is a part of the error, if the command must fail:
 /// only a live member can have given that reason. The test fills in the words in capitals.

@@ -15,8 +15,9 @@ from .rows import Test
 
 IS_INTERRUPTED = pytest.StashKey[bool]()
 # A row inherits the release of the one before it, so the order of the files is fixed. Others come last.
-ORDER = ["install", "outside", "plain", "scale", "pods", "upgrade", "nodes", "recovery", "tls", "chaos", "soak", "values", "access",
-         "documented", "store", "archive", "repair", "helm", "dashboard", "damage", "overlaps", "walk", "changes", "staged"]
+ORDER = ["install", "outside", "plain", "scale", "pods", "upgrade", "nodes", "recovery", "tls", "chaos", "soak", "values",
+         "access", "documented", "store", "archive", "repair", "helm", "dashboard", "damage", "overlaps", "walk", "changes",
+         "staged"]
 
 
 def pytest_collection_modifyitems(items):

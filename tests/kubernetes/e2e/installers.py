@@ -20,7 +20,8 @@ class Helm:
 
     def apply(self, values=None, release=RELEASE):
         """Installs or upgrades the release. Returns what the tool has printed."""
-        return self.run("upgrade", "--install", release, CHART, *self.cluster.values(), "--values=-", input=json.dumps(values or {}))
+        return self.run("upgrade", "--install", release, CHART, *self.cluster.values(), "--values=-",
+                        input=json.dumps(values or {}))
 
     def roll_back(self):
         self.run("rollback", RELEASE)

@@ -37,7 +37,8 @@ class Round:
     def refusals(self):
         """The failures that replacing a pod does not explain. The load counts each attempt, also one that a client would repeat:
         an open connection ends with its pod, and whoever dials that pod itself finds it gone."""
-        return {name: count for name, count in self.failures().items() if not name.endswith(".broken") and name != "failed_requests.connect"}
+        return {name: count for name, count in self.failures().items()
+                if not name.endswith(".broken") and name != "failed_requests.connect"}
 
     def __str__(self):
         whole = "" if self.whole_s is None else f"; whole again after {self.whole_s:.1f} s"

@@ -50,7 +50,8 @@ def expect_no_leak(application, printed):
     expect(not any(text in held for text in foreign), "the application's namespace holds a credential of somebody else")
     shown = printed + cluster.kubectl("get", "events,configmaps", "--output=json")
     shown += cluster.kubectl("logs", f"--selector=app.kubernetes.io/instance={RELEASE}", "--tail=-1")
-    expect(not any(text in shown for text in [*foreign, application.secret()["password"]]), "a log, Event or note holds a credential")
+    credentials = [*foreign, application.secret()["password"]]
+    expect(not any(text in shown for text in credentials), "a log, Event or note holds a credential")
 
 
 def await_archived(cluster):
@@ -127,7 +128,8 @@ def restore(test, installer, application):
     last = application.write()
     await_archived(cluster)
     lose_volumes(cluster)
-    named = cluster.until("the pods to name a command", lambda: re.search("`kuberaft (restore-release .*?)`", cluster.reasons(pod_name(0))))
+    named = cluster.until("the pods to name a command",
+                          lambda: re.search("`kuberaft (restore-release .*?)`", cluster.reasons(pod_name(0))))
 
     installer.apply({"restore": {"claim": f"{SET}-archive"}, "replicaCount": 1}, release="next")
     read = ["exec", "next-kuberaft-0", "--", "kuberaft", "get", f"{PREFIX}order"]
@@ -161,12 +163,13 @@ def do_jobs(test, installer):
     with Application(cluster) as application:
         use(application, installer)
         expect("first" in application.run(etcdctl, "get", f"{PREFIX}item-0"), "etcdctl does not read the key")
-        expect(application.run(etcdctl, "endpoint", "status", "--cluster").count("https://") == 3, "etcdctl does not reach each member")
+        reached = application.run(etcdctl, "endpoint", "status", "--cluster")
+        expect(reached.count("https://") == 3, f"etcdctl does not reach each member: {reached}")
         undo_delete(application)
         rotate(test, application)
         restored = restore(test, installer, application)
     cluster.purge()
-    return f"{installer.name}: ready with its archiver after {installed:.1f} s; serves again {restored:.1f} s after restore-release began"
+    return f"{installer.name}: ready with its archiver after {installed:.1f} s; restored in {restored:.1f} s"
 
 
 @pytest.mark.fresh
@@ -208,7 +211,7 @@ def close_and_reopen(test, installer):
         cluster.settle(3)
         application.start()
         expect_open(cluster)
-        cluster.wait_for("status to name the stranger", lambda: "Anonymous clients" in with_kube(test, "status", "--output=table"))
+        cluster.wait_for("the stranger in status", lambda: "Anonymous clients" in with_kube(test, "status", "--output=table"))
         with undisturbed(test, application, "closing"):
             installer.apply({**application.values, "auth": {"enabled": True}, "tls": {"enabled": True}})
         expect(stranger(cluster, "get", "anybody")[0] != 0, "the release is still open")
