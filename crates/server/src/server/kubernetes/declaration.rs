@@ -230,7 +230,7 @@ impl Declarer {
         // Before the declaration, so that a mistake in it does not lock the administrators out.
         match held.ca(&secrets) {
             Ok(ca) => {
-                round.errors.extend(self.kube.fill_administrator_secret(&secrets, ca.as_deref()).await.err())
+                round.errors.extend(self.kube.fill_administrator_secret(&secrets, ca.as_deref()).await.err());
             }
             Err(error) => round.errors.push(error),
         }
