@@ -10,6 +10,7 @@ extraEnv: [{ name: RUST_BACKTRACE, value: "1" }]
 ports: { client: 8001, peer: 8000, ops: 8002, etcd: 8003 }
 allowedHosts: [kv.example.com]
 adminAccess: network
+auth: { enabled: false }
 applications: { shop: { namespace: shop, maxBytes: 1GiB } }
 tls:
   enabled: true
