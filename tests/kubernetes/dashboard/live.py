@@ -39,6 +39,8 @@ FAULTS = ["hand_over", "crash", "hand_over", "crash", "hand_over", "timeout"]
 PLACEHOLDERS = {"RUNBOOKS": "https://example.org", "NAMESPACE": NAMESPACE, "RELEASE": RELEASE, "FULLNAME": FULLNAME,
                 "BACKUP": f"{FULLNAME}-backup"}
 DEPEND_ON_MACHINE = {"KuberaftSlowFlush", "KuberaftSlowPeer", "KuberaftMemberSick", "KuberaftArchiveErrors"}
+# Its condition ends five minutes after the refusals, so it counts only in the first check after them.
+FADING = {"KuberaftTenantRefused"}
 
 
 def expect(what: str, found: object, wanted: object) -> None:
@@ -62,11 +64,13 @@ def expect_rates(view: View, window: tuple[float, float], wanted: dict[str, Json
 
 def await_alerts(prometheus: Prometheus, *names: str) -> None:
     """Waits until the conditions of just these alerts hold, however briefly."""
+    wanted = {f"Kuberaft{name}" for name in names}
+    ignored = DEPEND_ON_MACHINE | (FADING - wanted)
 
     def holding() -> set[str]:
-        return {rule["name"] for rule in prometheus.rules() if prometheus.instant(rule["query"])} - DEPEND_ON_MACHINE
+        return {rule["name"] for rule in prometheus.rules() if prometheus.instant(rule["query"])} - ignored
 
-    until(f"the alerts are {names}", lambda: holding() == {f"Kuberaft{name}" for name in names}, 60, pause_s=1, why=holding)
+    until(f"the alerts are {names}", lambda: holding() == wanted, 60, pause_s=1, why=holding)
 
 
 def elect(cluster: Cluster, view: View) -> list[Election]:
@@ -135,7 +139,7 @@ def lose_members(cluster: Cluster, view: View, screen: Screen) -> None:
                                 "Follower lag": {first: Between(1), last: 0},
                                 "Findings": findings(cluster.status(cluster.leader)) | {f"Node {first} is not responding.": 2}})
     screen.await_texts(view, {"Health": ["Degraded"], "Failure tolerance": ["0"], "Members": ["up 2", "voters 3"]})
-    await_alerts(prometheus, "LeaderChangesOften", "MemberDown", "FailureToleranceZero")
+    await_alerts(prometheus, "LeaderChangesOften", "TenantNearQuota", "MemberDown", "FailureToleranceZero")
 
     cluster.processes.end("archiver")
     cluster.processes.end("watcher")
@@ -156,7 +160,7 @@ def lose_members(cluster: Cluster, view: View, screen: Screen) -> None:
         "Request errors": {"etcd DeadlineExceeded": about(5 / (after - before)), "HTTP 503": about(1 / (after - before))},
         "Request latency": {"etcd Range": Between(0.1), "HTTP /v1/kv/{key}": DURATION},
         "Failed requests": {"failed": about(1)}})
-    await_alerts(prometheus, "LeaderChangesOften", "NoLeader", "RequestsFailing", "ArchiveStale")
+    await_alerts(prometheus, "LeaderChangesOften", "TenantNearQuota", "NoLeader", "RequestsFailing", "ArchiveStale")
 
     cluster.dev.send("kill", node=last)
     await_values(view, lambda: {"Health": {"health": 0}, "Members": {"up": 0}, "Elections": {"elections": len(FAULTS)}})
@@ -194,7 +198,7 @@ def run(processes: Processes, binary: str, dev: Dev) -> None:
     prometheus.await_scrape(*PODS)
     expect("panels without an expectation", PANELS.keys() - {*at_rest(), *expectations.of_requests(1), "Election history"}, set())
     await_values(view, at_rest)
-    await_alerts(prometheus, "LeaderChangesOften")
+    await_alerts(prometheus, "LeaderChangesOften", "TenantNearQuota", "TenantRefused")
     print(f"ok: {len(PANELS)} panels have the right values")
     expositions = cluster.metrics()
     with closing(Screen()) as screen:

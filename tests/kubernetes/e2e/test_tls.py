@@ -28,7 +28,8 @@ class Authority:
     def __init__(self, name):
         self.folder = tempfile.TemporaryDirectory(prefix="kuberaft-e2e-")
         try:
-            self.openssl("-days", "3650", "-subj", f"/CN={name}", "-keyout", "ca.key", "-out", "ca.crt")
+            self.openssl("-days", "3650", "-subj", f"/CN={name}", "-addext", "keyUsage=critical,keyCertSign",
+                         "-keyout", "ca.key", "-out", "ca.crt")
         except FileNotFoundError as error:
             raise Missing("needs openssl") from error
 
