@@ -12,12 +12,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kuberaft::kv::{Action, Condition, Store, Txn};
-use kuberaft::raft::{self, AppendEntries, Entry, HardState, Payload};
-use kuberaft::replica::recovery::{StoredReplica, recover};
-use kuberaft::storage::wal::Options;
-use kuberaft::storage::{Checkpoint, DataDir, Opened, StateStore};
-use kuberaft::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, Term};
+use kuberaft_client::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, Term};
+use kuberaft_core::kv::{Action, Condition, Store, Txn};
+use kuberaft_core::raft;
+use kuberaft_core::raft::{AppendEntries, Entry, HardState, Payload};
+use kuberaft_replica::replica::recovery::{StoredReplica, recover};
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{Checkpoint, DataDir, Opened, StateStore};
 
 /// Writes in one checkpoint: what a busy node applies in a second.
 const CHECKPOINT_ROWS: u64 = 30_000;
@@ -146,7 +147,7 @@ fn start(directory: &Path, keys: u64, value_bytes: u64) -> Result<(), Box<dyn Er
         let Opened { lock: _lock, wal, recovered: found, state, .. } = data.into_parts()?;
         let parts = started.elapsed();
         let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
-        let replica = recover(disk, raft::Settings::default(), 1, kuberaft::types::Instant(0))?;
+        let replica = recover(disk, raft::Settings::default(), 1, kuberaft_client::types::Instant(0))?;
         println!(
             "start {:.2?}: directory {opened:.2?}, log and state opened {:.2?}, {} keys restored {:.2?}",
             started.elapsed(),

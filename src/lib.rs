@@ -43,33 +43,11 @@
 //! # Ok::<(), kuberaft_raft::SettingsError>(())
 //! ```
 //!
-//! All other modules are internals and hidden from these pages, and can change in any release. `ARCHITECTURE.md` shows which
-//! crate holds which.
+//! The workspace's other crates are private, and can change in any release. `ARCHITECTURE.md` describes them.
 
+// Public only for `main.rs`.
 #[doc(hidden)]
 pub mod cli;
 
-#[doc(hidden)]
-pub use kuberaft_bench::bench;
-#[doc(hidden)]
-pub use kuberaft_chaos::chaos;
-use kuberaft_client::input;
-#[doc(hidden)]
-pub use kuberaft_client::metrics;
 #[doc(inline)]
 pub use kuberaft_client::{client, store, tls, types};
-#[doc(hidden)]
-pub use kuberaft_core::{kv, membership, plant, raft};
-#[doc(hidden)]
-pub use kuberaft_node::{
-    api, credentials, driver, etcd, logging, service, supervision, time_slice, transport,
-};
-#[doc(hidden)]
-pub use kuberaft_replica::{replica, storage};
-#[cfg(feature = "fuzzing")]
-#[doc(hidden)]
-pub use kuberaft_server::fuzzing;
-#[doc(hidden)]
-pub use kuberaft_server::{config, k8s, recovery, server};
-#[doc(hidden)]
-pub use kuberaft_sim::{linearizability, scenario, sim};

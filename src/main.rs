@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    kuberaft::cli::internal::main(Some(kuberaft_allocator::use_io_arena))
+    kuberaft::cli::main(Some(kuberaft_allocator::use_io_arena))
 }

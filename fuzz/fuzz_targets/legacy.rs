@@ -1,7 +1,7 @@
 #![no_main]
 
-use kuberaft::fuzzing::run;
 use kuberaft_fuzz::write_samples;
+use kuberaft_server::fuzzing::run;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(init: write_samples("legacy"), |data: &[u8]| run("legacy", data));

@@ -12,7 +12,7 @@ use std::{env, fs};
 /// A sample cannot be written.
 pub fn write_samples(target: &str) {
     let Some(directory) = env::var_os("KUBERAFT_FUZZ_SAMPLES") else { return };
-    for (number, sample) in kuberaft::fuzzing::samples(target).iter().enumerate() {
+    for (number, sample) in kuberaft_server::fuzzing::samples(target).iter().enumerate() {
         let path = Path::new(&directory).join(format!("sample-{number}"));
         fs::write(&path, sample).unwrap_or_else(|error| panic!("cannot write {}: {error}", path.display()));
     }

@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use kuberaft_bench::bench;
+use kuberaft_bench::bench::{
+    BenchOperation, BenchProgress, BenchSettings, Protocol, WatchSettings, WatchedKeys,
+};
+use kuberaft_client::client::{Client, Endpoint};
+use kuberaft_client::tls::Connector;
+use kuberaft_server::config::{Size, Span};
 
 use super::client::{ReadMode, block_on, warn_of_silence};
 use super::endpoints::Endpoints;
 use super::output::Format;
 use super::{CliError, print, terminal};
-use crate::bench::{
-    self, BenchOperation, BenchProgress, BenchSettings, Protocol, WatchSettings, WatchedKeys,
-};
-use crate::client::{Client, Endpoint};
-use crate::config::{Size, Span};
-use crate::tls::Connector;
 
 /// The flags of `bench`.
 #[derive(Clone, Debug, clap::Args)]

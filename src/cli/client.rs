@@ -4,16 +4,17 @@ use std::future::Future;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use kuberaft_client::client::internal::reporting_silence;
+use kuberaft_client::client::wire::NO_CREDENTIALS;
+use kuberaft_client::client::{ClientError, ClusterClient, WriteOutcome};
+use kuberaft_client::store::{ErrorKind, Store};
+use kuberaft_client::{client, store};
+use kuberaft_server::config::Span;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::CliError;
 use super::endpoints::Endpoints;
 use super::outcome::Outcome;
-use crate::client::internal::reporting_silence;
-use crate::client::wire::NO_CREDENTIALS;
-use crate::client::{self, ClientError, ClusterClient, WriteOutcome};
-use crate::config::Span;
-use crate::store::{self, ErrorKind, Store};
 
 /// The flags that client commands share.
 #[derive(Clone, Debug, Args)]

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Subcommand};
+use kuberaft_client::input;
 use kuberaft_types::internal::{Column, Table};
 use serde::{Deserialize, Serialize};
 use toml_edit::{DocumentMut, Item, TableLike};
@@ -18,7 +19,6 @@ use toml_edit::{DocumentMut, Item, TableLike};
 use super::list::list;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, endpoints, file, print};
-use crate::input;
 
 /// The flags that a context can hold. Those of a group replace each other; the first group chooses the cluster.
 const SETTINGS: [&[&str]; 6] = [

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::Args;
+use kuberaft_client::client::Credentials;
+use kuberaft_client::types::Password;
+use kuberaft_server::internal::{PasswordError, password, password_file};
 use kuberaft_types::internal::shown_name;
 
 use super::CliError;
-use crate::client::Credentials;
-use crate::types::Password;
-use kuberaft_server::internal::{PasswordError, password, password_file};
 
 /// The flags of commands that talk to nodes which may ask for a user.
 #[derive(Clone, Debug, Args)]
@@ -150,7 +150,7 @@ pub(super) fn new_password(name: &str, file: Option<&Path>) -> Result<Password, 
             .map_err(|error| CliError::Failed(error.to_string()));
     }
     if !io::stdin().is_terminal() {
-        return crate::input::small_input(io::stdin())
+        return kuberaft_client::input::small_input(io::stdin())
             .map_err(PasswordError::Read)
             .and_then(|bytes| password(&bytes))
             .inspect(|password| warn_of_blanks(name, password))

@@ -6,6 +6,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use clap::Args;
+use kuberaft_client::client::ClientError;
+use kuberaft_client::client::wire::KeyEntry;
+use kuberaft_client::types::{Condition, Revision};
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -14,9 +17,6 @@ use super::keys::{key, random_idempotency_key};
 use super::listing::shown;
 use super::outcome::Outcome;
 use super::{CliError, file, print};
-use crate::client::ClientError;
-use crate::client::wire::KeyEntry;
-use crate::types::{Condition, Revision};
 
 const DETAILS: &str =
     "Runs $VISUAL, $EDITOR or vi. The value is saved only if nobody changed the key in the meantime,

@@ -5,13 +5,13 @@ use std::future::pending;
 use std::os::unix::ffi::OsStringExt;
 
 use clap::Args;
+use kuberaft_client::client::wire::KeyEntry;
 
 use super::client::{block_on, unless_interrupted};
 use super::listing::shown;
 use super::lock::{HoldFlags, in_the_way, run_holding};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::wire::KeyEntry;
 
 const EXAMPLES: &str = r#"Examples:
   kuberaft elect scheduler "$(hostname)"  # campaign, and print a line when elected

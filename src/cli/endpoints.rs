@@ -4,6 +4,10 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use clap::Args;
+use kuberaft_client::client::{Credentials, Endpoint};
+use kuberaft_client::tls::internal::connector_with;
+use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
+use kuberaft_client::types::Address;
 use kuberaft_server::internal::AdministratorAccess;
 
 use super::CliError;
@@ -11,10 +15,6 @@ use super::credentials::CredentialFlags;
 use super::forwarding::{ForwardedPorts, Ports, forward};
 use super::list::{CommaSeparated, list};
 use super::release_access::MemberPod;
-use crate::client::{Credentials, Endpoint};
-use crate::tls::internal::connector_with;
-use crate::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
-use crate::types::Address;
 
 /// Client addresses of a local cluster that `dev` starts with its default ports; the first is also that of a lone
 /// `serve`.

@@ -9,6 +9,10 @@ use bytes::Bytes;
 use clap::Args;
 use kuberaft_archiver::internal::{FileTarget, is_standard_output};
 use kuberaft_backup::internal::{Keyring, Sealer};
+use kuberaft_client::client::Listing;
+use kuberaft_client::client::wire::{KeyEntry, Text};
+use kuberaft_client::types::LeaseId;
+use kuberaft_core::kv::View;
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
@@ -16,10 +20,6 @@ use super::file::{Destination, FileWriter, refuse_encrypted_name, refuse_to_repl
 use super::moment::{ChosenState, MomentFlags, SourceFlags, entries};
 use super::progress::{self, ProgressUnit};
 use super::{CliError, terminal};
-use crate::client::Listing;
-use crate::client::wire::{KeyEntry, Text};
-use crate::kv::View;
-use crate::types::LeaseId;
 
 /// Most keys that are asked for at a time. The server ends a page earlier if it gets long.
 const PAGE_KEYS: u64 = 10_000;

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use kuberaft_client::client::ClusterClient;
+use kuberaft_client::client::wire::{FollowAction, FollowReport, FollowStage};
+use kuberaft_server::config::Span;
 use tokio::time::{Instant, sleep};
 
 use super::client::{ClientFlags, block_on};
 use super::output::{AnswerFormat, Format};
 use super::terminal::confirm;
 use super::{CliError, print};
-use crate::client::ClusterClient;
-use crate::client::wire::{FollowAction, FollowReport, FollowStage};
-use crate::config::Span;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use kuberaft_replica::storage::DataDir;
+use kuberaft_replica::storage::data_dir::internal::FormationOrder;
+use kuberaft_server::config::Span;
 
 use super::{CliError, print};
-use crate::config::Span;
-use crate::storage::DataDir;
-use crate::storage::data_dir::internal::FormationOrder;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A node needs a moment to notice the order, and until then it reports that it waits for one.

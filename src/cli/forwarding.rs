@@ -4,17 +4,16 @@ use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
 use std::thread;
 
+use kuberaft_client::client::Endpoint;
+use kuberaft_client::types::Address;
 use kuberaft_server::internal::AdministratorAccess;
+use kuberaft_server::k8s::{Admin, Finding, KubeError, ObservedStatefulSet};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 
-use super::CliError;
 use super::client::block_on;
-use super::release_access;
-use crate::client::Endpoint;
-use crate::k8s::{Admin, Finding, KubeError, ObservedStatefulSet};
-use crate::types::Address;
+use super::{CliError, release_access};
 
 /// Which pods a port of this machine leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,11 +4,11 @@ use std::ffi::OsString;
 
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use kuberaft_client::input::internal::is_slip_for;
 use kuberaft_server::internal::explain_number;
 use kuberaft_types::internal::shown_message;
 
 use super::passwords::without_passwords;
-use crate::input::internal::is_slip_for;
 
 /// Words that people try first, and the commands that they mean.
 const MEANT: [(&str, &str); 12] = [

@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
 use kuberaft_backup::internal::{RestorePoint, rfc3339};
+use kuberaft_client::client::internal::{ChangesFrom, KeyChange, changes};
+use kuberaft_client::client::wire::{ChangeEntry, Text, WatchEvent};
+use kuberaft_client::types::Revision;
 use kuberaft_types::internal::on_one_line;
 use serde::Serialize;
 
@@ -16,9 +19,6 @@ use super::moment::entry;
 use super::output::{AnswerFormat, Format};
 use super::snapshot::{ArchiveChoice, read_stored};
 use super::{CliError, print, watch};
-use crate::client::internal::{ChangesFrom, KeyChange, changes};
-use crate::client::wire::{ChangeEntry, Text, WatchEvent};
-use crate::types::Revision;
 
 const DETAILS: &str =
     "Prints one change per line, oldest first: its time, and then the format of `watch`. A cluster's history

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kuberaft_backup::internal::{EtcdSnapshot, EtcdTrust, Restoration};
+use kuberaft_node::service::ServiceSettings;
+use kuberaft_server::config::Size;
 
 use super::snapshot::{RestoreTarget, restore_backup};
 use super::{CliError, terminal};
-use crate::config::Size;
-use crate::service::ServiceSettings;
 
 const STEPS: &str = "Example:
   etcdctl snapshot save etcd.db

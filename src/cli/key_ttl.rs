@@ -3,14 +3,14 @@
 use std::ffi::OsString;
 
 use clap::Args;
+use kuberaft_client::client::ClientError;
+use kuberaft_client::client::wire::Text;
 use serde_json::json;
 
 use super::client::{ClientFlags, block_on};
 use super::keys::{key, no_such_key};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::ClientError;
-use crate::client::wire::Text;
 
 /// The flags of `ttl`.
 #[derive(Clone, Debug, Args)]

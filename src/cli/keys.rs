@@ -6,6 +6,10 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 use bytes::Bytes;
 use clap::Args;
+use kuberaft_client::client::internal::GENERATED_KEY_PREFIX;
+use kuberaft_client::client::wire::{KeyEntry, Text};
+use kuberaft_client::client::{ClientError, GetResult, Listing};
+use kuberaft_client::types::{Condition, IdempotencyKey, LeaseId, Revision};
 use serde::Serialize;
 
 use super::client::{ClientFlags, ReadMode, block_on};
@@ -14,10 +18,6 @@ use super::moment::{ChosenState, MomentFlags, SourceFlags, entries};
 use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, listing, print, terminal};
-use crate::client::internal::GENERATED_KEY_PREFIX;
-use crate::client::wire::{KeyEntry, Text};
-use crate::client::{ClientError, GetResult, Listing};
-use crate::types::{Condition, IdempotencyKey, LeaseId, Revision};
 
 /// Most that is read from standard input, in bytes: no server takes more.
 const VALUE_BYTES_MAX: u64 = 12 << 20;

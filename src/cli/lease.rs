@@ -1,16 +1,16 @@
 //! `kuberaft lease`.
 
 use clap::{Args, Subcommand};
+use kuberaft_client::client::ClientError;
+use kuberaft_client::client::internal::revoke_empty_leases;
+use kuberaft_client::client::wire::{DeletedReport, LeaseEntry, ListedLease, TTL_SECONDS_MAX};
+use kuberaft_client::input;
+use kuberaft_client::types::LeaseId;
 use kuberaft_types::internal::shown_name;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::ClientError;
-use crate::client::internal::revoke_empty_leases;
-use crate::client::wire::{DeletedReport, LeaseEntry, ListedLease, TTL_SECONDS_MAX};
-use crate::input;
-use crate::types::LeaseId;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum LeaseCommand {

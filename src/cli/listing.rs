@@ -4,14 +4,14 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
 use clap::{Arg, ArgAction, Args, value_parser};
+use kuberaft_client::client::Listing;
+use kuberaft_client::client::wire::KeyEntry;
 pub(super) use kuberaft_types::internal::on_one_line as shown;
 
 use super::client::{ClientFlags, ReadMode, block_on};
 use super::moment::MomentFlags;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print, tree};
-use crate::client::Listing;
-use crate::client::wire::KeyEntry;
 
 const EXAMPLES: &str = "Examples:
   kuberaft list app/

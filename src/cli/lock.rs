@@ -5,6 +5,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use clap::Args;
+use kuberaft_client::store;
+use kuberaft_client::store::internal::QueuePlace;
+use kuberaft_client::store::{Entry, ErrorKind, LockGuard, Session, Store};
+use kuberaft_server::config::Span;
 use kuberaft_types::internal::Backoff;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,9 +20,6 @@ use super::listing::shown;
 use super::outage::OutageFlags;
 use super::outcome::Outcome;
 use super::runner::Runner;
-use crate::config::Span;
-use crate::store::internal::QueuePlace;
-use crate::store::{self, Entry, ErrorKind, LockGuard, Session, Store};
 
 const EXAMPLES: &str = "Examples:
   kuberaft lock backup -- ./backup.sh

@@ -1,12 +1,12 @@
 //! `kuberaft log-level`: what nodes log, shown or changed while they run.
 
 use clap::Args;
+use kuberaft_client::client::{Client, ClientError, Endpoint};
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::{Client, ClientError, Endpoint};
 
 /// The flags of `log-level`.
 #[derive(Clone, Debug, Args)]

@@ -3,16 +3,16 @@
 use std::fmt::Write;
 
 use clap::{Args, Subcommand};
+use kuberaft_client::client::internal::finalize_upgrade;
+use kuberaft_client::client::{
+    ChangeResult, ClientError, MemberChange, MemberDetail, MemberToAdd, MembersReport, WriteOutcome,
+};
+use kuberaft_client::types::{Address, LogIndex, Name, NodeId};
 use kuberaft_types::internal::{Column, Table};
 
 use super::client::{ClientFlags, block_on};
 use super::output::{Layout, Output};
 use super::{CliError, print};
-use crate::client::internal::finalize_upgrade;
-use crate::client::{
-    ChangeResult, ClientError, MemberChange, MemberDetail, MemberToAdd, MembersReport, WriteOutcome,
-};
-use crate::types::{Address, LogIndex, Name, NodeId};
 
 /// The commands below `member`.
 #[derive(Clone, Debug, Subcommand)]
@@ -256,7 +256,11 @@ mod tests {
         let report = MembersReport {
             configuration_index: LogIndex(7),
             joint: false,
-            leader: Some(crate::client::LeaderReport { node_id: NodeId(1), name: None, client_addr: None }),
+            leader: Some(kuberaft_client::client::LeaderReport {
+                node_id: NodeId(1),
+                name: None,
+                client_addr: None,
+            }),
             voters: vec![member(1, "a", 0)],
             learners: vec![member(2, "b", 40)],
         };

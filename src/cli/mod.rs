@@ -10,7 +10,6 @@ mod browser;
 mod chaos;
 mod client;
 #[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
-mod compat;
 mod context;
 mod credentials;
 mod debug;
@@ -85,14 +84,11 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use kuberaft_archiver::internal::{ReadError, SaveError, StoreError};
 use kuberaft_backup::internal::RestoreError;
+use kuberaft_replica::storage::StorageError;
+use kuberaft_server::config::Flags;
 use kuberaft_server::internal::SettingError;
-
-use crate::config::Flags;
-use crate::recovery::RefoundError;
-use crate::server::ServerError;
-use crate::storage::StorageError;
-#[cfg_attr(clippy, expect(deprecated))]
-pub use compat::run;
+use kuberaft_server::recovery::RefoundError;
+use kuberaft_server::server::ServerError;
 use outcome::Outcome;
 
 /// A strongly consistent key-value store, replicated with Raft
@@ -332,32 +328,24 @@ impl CliError {
     }
 }
 
-/// For the binary. Not part of the API: it may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    use std::process::ExitCode;
-
-    use super::{CliError, arguments, dispatch, report_usage, watchdog};
-
-    /// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
-    ///
-    /// A node calls `own_arena` to move a thread to another arena of the allocator, which only the binary links.
-    pub fn main(own_arena: Option<fn()>) -> ExitCode {
-        if watchdog::is_this_process() {
-            return watchdog::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
-        }
-        kuberaft_server::internal::hold_early_signals();
-        let cli = arguments::parse();
-        let is_detailed = cli.as_ref().is_ok_and(|cli| cli.detailed_exit_codes);
-        match cli.and_then(|cli| dispatch(cli.command, own_arena)) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(CliError::Flags(error)) => report_usage(&error),
-            Err(error) => {
-                if !matches!(error, CliError::Reported(_) | CliError::Negative(_)) {
-                    note!("error: {}", super::hints::presentable(&error.to_string()));
-                }
-                ExitCode::from(if is_detailed { error.detailed_exit_code() } else { error.exit_code() })
+/// Does what the process's arguments ask for and returns its exit code. Prints errors to standard error.
+///
+/// A node calls `own_arena` to move a thread to another arena of the allocator, which only the binary links.
+pub fn main(own_arena: Option<fn()>) -> ExitCode {
+    if watchdog::is_this_process() {
+        return watchdog::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
+    kuberaft_server::internal::hold_early_signals();
+    let cli = arguments::parse();
+    let is_detailed = cli.as_ref().is_ok_and(|cli| cli.detailed_exit_codes);
+    match cli.and_then(|cli| dispatch(cli.command, own_arena)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(CliError::Flags(error)) => report_usage(&error),
+        Err(error) => {
+            if !matches!(error, CliError::Reported(_) | CliError::Negative(_)) {
+                note!("error: {}", crate::cli::hints::presentable(&error.to_string()));
             }
+            ExitCode::from(if is_detailed { error.detailed_exit_code() } else { error.exit_code() })
         }
     }
 }
@@ -445,7 +433,7 @@ mod tests {
     #[test]
     fn the_version_has_the_feature_level_and_the_documented_formats() {
         let numbers: Vec<_> = VERSION.lines().filter_map(|line| Some(line.split_once(": ")?.1)).collect();
-        assert_eq!(numbers[0], crate::raft::FEATURE_LEVEL.0.to_string());
+        assert_eq!(numbers[0], kuberaft_core::raft::FEATURE_LEVEL.0.to_string());
         let row = format!("| {}, this version | Format {} |", numbers[0], numbers[1..].join(" | Format "));
         let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/compatibility.md"));
         assert!(page.unwrap().contains(&row), "{row}");
@@ -576,7 +564,7 @@ mod tests {
         check("kuberaft debug verify", "<DIR>");
         check("kuberaft chaos watch --pods kv", "--headless <HOST>");
         check("kuberaft chaos watch --endpoints a=b", "expected host:port");
-        let possible = crate::plant::Planted::POSSIBLE;
+        let possible = kuberaft_core::plant::Planted::POSSIBLE;
         let unknown = if possible { "the bugs are vote-not-persisted" } else { "--features planted-bugs" };
         check("kuberaft scenario election-1 --plant no-such-bug", unknown);
         check("kuberaft sim --plant no-such-bug", unknown);
@@ -590,7 +578,7 @@ mod tests {
 
     #[test]
     fn every_cause_has_its_exit_code() {
-        use crate::storage::Damage;
+        use kuberaft_replica::storage::Damage;
         let damage = Damage { path: "wal".into(), offset: None, index: None, what: "odd".to_owned() };
         assert_eq!(CliError::Failed(String::new()).exit_code(), 1);
         assert_eq!(CliError::Usage(String::new()).exit_code(), 2);

@@ -6,16 +6,16 @@ use std::time::{Duration, UNIX_EPOCH};
 use clap::Args;
 use kuberaft_archiver::internal::wall_time;
 use kuberaft_backup::internal::{RestoreGoal, RestorePoint, parse_rfc3339};
+use kuberaft_client::client::ClientError;
+use kuberaft_client::client::wire::{KeyEntry, Text};
+use kuberaft_client::input;
+use kuberaft_client::types::{LeaseId, Revision};
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::kv::{Keys, RangeRequest, Row, View};
 
 use super::CliError;
 use super::client::{ClientFlags, block_on};
 use super::snapshot::{PointFlags, read_stored};
-use crate::client::ClientError;
-use crate::client::wire::{KeyEntry, Text};
-use crate::input;
-use crate::kv::internal::WallTime;
-use crate::kv::{Keys, RangeRequest, Row, View};
-use crate::types::{LeaseId, Revision};
 
 /// The flags for an earlier state.
 #[derive(Clone, Copy, Debug, Args)]

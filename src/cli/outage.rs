@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use kuberaft_client::store::Status;
+use kuberaft_server::config::Span;
 use tokio::time::timeout;
 
 use super::CliError;
 use super::outcome::Outcome;
-use crate::config::Span;
-use crate::store::Status;
 
 /// A move to another member is over by then, and not worth a message.
 const QUIET_TIME: Duration = Duration::from_secs(1);

@@ -1,8 +1,7 @@
 //! The results that a script can tell apart with `--detailed-exit-codes`.
 
 use kuberaft_archiver::internal::SnapshotRefusal;
-
-use crate::client::ClientError;
+use kuberaft_client::client::ClientError;
 
 /// Each value is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

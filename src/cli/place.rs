@@ -2,14 +2,14 @@
 //! cluster.
 
 use clap::Args;
+use kuberaft_client::types::ClusterId;
+use kuberaft_core::membership::latch::Latch;
+use kuberaft_replica::storage::Place;
+use kuberaft_server::k8s::{EarlierCluster, LatchMap};
 use serde::Serialize;
 
 use super::CliError;
 use super::client::block_on;
-use crate::k8s::{EarlierCluster, LatchMap};
-use crate::membership::latch::Latch;
-use crate::storage::Place;
-use crate::types::ClusterId;
 
 /// The flags of a place in Kubernetes; a pod of the chart has them in its environment.
 #[derive(Clone, Debug, Args)]

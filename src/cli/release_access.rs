@@ -7,8 +7,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use kuberaft_server::internal::{AdministratorAccess, ReleaseSecrets, Setting};
-
-use crate::k8s::Admin;
+use kuberaft_server::k8s::Admin;
 
 /// The member's pod in which this command runs.
 pub(super) struct MemberPod {

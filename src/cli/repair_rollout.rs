@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use kuberaft_server::config::Span;
+use kuberaft_server::internal::{Release, RepairStep, RolloutRepair, repair_rollout};
 use tokio::time::{Instant, sleep};
 
 use super::CliError;
 use super::client::{block_on, unless_interrupted};
 use super::forwarding::find;
-use crate::config::Span;
-use kuberaft_server::internal::{Release, RepairStep, RolloutRepair, repair_rollout};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -5,16 +5,16 @@
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
+use kuberaft_core::kv::access::ROTATION_LEVEL;
+use kuberaft_server::config::Span;
 use kuberaft_server::internal::{Release, ReleaseSecrets, SecretsError};
+use kuberaft_server::k8s::{AppliedAccess, KubeError, LatchMap};
 use tokio::time::{Instant, sleep};
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::forwarding::find;
 use super::release_access::MemberPod;
 use super::{CliError, print};
-use crate::config::Span;
-use crate::k8s::{AppliedAccess, KubeError, LatchMap};
-use crate::kv::access::ROTATION_LEVEL;
 
 /// The leader reads the Secret every five seconds, and may have to be elected first.
 const APPLY_TIMEOUT: Duration = Duration::from_mins(1);

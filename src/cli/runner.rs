@@ -4,6 +4,7 @@ use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
+use kuberaft_client::store::Session;
 use rustix::process::Signal;
 use tokio::process::Command;
 use tokio::signal::unix::{self, SignalKind};
@@ -13,7 +14,6 @@ use super::CliError;
 use super::process_table::ProcessTable;
 use super::process_tree::{Members, ProcessTree};
 use super::watchdog::Watchdog;
-use crate::store::Session;
 
 /// How long a command may clean up after a signal. `docker stop` kills after twice as long.
 const GRACE: Duration = Duration::from_secs(5);

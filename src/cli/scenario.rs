@@ -3,15 +3,14 @@
 use std::fmt::Write;
 
 use clap::Args;
+use kuberaft_core::plant::{Plant, Planted};
+use kuberaft_sim::scenario::story::{NodeState, Step, StepKind, Story};
+use kuberaft_sim::scenario::{SCENARIOS, Scenario};
 use kuberaft_types::internal::{Column, Table};
 
-use super::CliError;
 use super::output::Format;
 use super::plant::parse_plant;
-use super::print;
-use crate::plant::{Plant, Planted};
-use crate::scenario::story::{NodeState, Step, StepKind, Story};
-use crate::scenario::{SCENARIOS, Scenario};
+use super::{CliError, print};
 
 /// Columns of the output.
 const COLUMNS: usize = 100;

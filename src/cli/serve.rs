@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use clap::CommandFactory;
+use kuberaft_node::logging;
+use kuberaft_node::logging::Lines;
+use kuberaft_server::config::{Flags, LogFormat, LogSettings};
 use kuberaft_server::internal::{NodeSettings, Program, Setting, load_settings, run_node};
 use rustix::process::{Pid, getppid};
 use tracing_subscriber::EnvFilter;
 
 use super::log_outputs::LogOutputs;
 use super::{Cli, CliError, variables};
-use crate::config::{Flags, LogFormat, LogSettings};
-use crate::logging::{self, Lines};
 
 /// What a node logs about its settings, once it has a log.
 #[derive(Debug, Default)]

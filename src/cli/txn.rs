@@ -5,6 +5,9 @@ use std::io::{self, Read, stdin};
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
+use kuberaft_client::client::wire::{OpRequest, TxnRequest};
+use kuberaft_client::input;
+use kuberaft_client::types::Revision;
 
 use super::client::{ClientFlags, block_on};
 use super::file::input_name;
@@ -12,9 +15,6 @@ use super::keys::Once;
 use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print, terminal};
-use crate::client::wire::{OpRequest, TxnRequest};
-use crate::input;
-use crate::types::Revision;
 
 /// Most that is read of a transaction, in bytes: no server takes more.
 const TXN_BYTES_MAX: u64 = 16 << 20;

@@ -6,11 +6,11 @@
 use std::ffi::OsString;
 
 use clap::Command;
+use kuberaft_client::input::internal::typos_between;
+use kuberaft_client::input::{is_service_link, nearest};
 use kuberaft_server::internal::Setting;
 
 use super::CliError;
-use crate::input::internal::typos_between;
-use crate::input::{is_service_link, nearest};
 
 const PREFIX: &str = "KUBERAFT_";
 

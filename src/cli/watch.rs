@@ -5,6 +5,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 
 use clap::{Args, value_parser};
+use kuberaft_client::client::wire::{ChangeEntry, WatchEvent};
+use kuberaft_client::types::Revision;
 
 use super::client::{ClientFlags, block_on};
 use super::listing::shown;
@@ -12,8 +14,6 @@ use super::outage::OutageFlags;
 use super::output::{AnswerFormat, Format};
 use super::runner::Runner;
 use super::{CliError, file, print};
-use crate::client::wire::{ChangeEntry, WatchEvent};
-use crate::types::Revision;
 
 const EXAMPLES: &str = "Examples:
   kuberaft watch color

@@ -17,6 +17,8 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use kuberaft_client::store::Session;
+use kuberaft_client::store::internal::valid_beyond;
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -28,8 +30,6 @@ use super::CliError;
 use super::client::block_on;
 use super::process_tree::Members;
 use super::signals::StopSignals;
-use crate::store::Session;
-use crate::store::internal::valid_beyond;
 
 /// The name under which the program is the watchdog. It lacks "kuberaft", so that `pkill -9 kuberaft` spares it.
 const NAME: &str = "lock-watchdog";

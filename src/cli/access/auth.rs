@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use kuberaft_client::client::wire::{AccessRequest, AuthReport};
+use kuberaft_client::input;
+use kuberaft_server::internal::AccessDocument;
 use serde_json::json;
 
 use super::{
@@ -14,9 +17,6 @@ use super::{
 use crate::cli::CliError;
 use crate::cli::credentials::warn_of_blanks;
 use crate::cli::file::{input_name, open};
-use crate::client::wire::{AccessRequest, AuthReport};
-use crate::input;
-use kuberaft_server::internal::AccessDocument;
 
 const DOCUMENT: &str = "Example of a document:
   enabled: true

@@ -10,6 +10,8 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::{Args, ValueEnum};
+use kuberaft_client::client::wire::{AccessKind, AccessRequest, PermissionEntry, Text};
+use kuberaft_client::client::{ClientError, ClusterClient};
 use kuberaft_types::internal::{Column, Table, on_one_line, shown_name};
 use serde::Serialize;
 
@@ -17,8 +19,6 @@ use super::client::{ClientFlags, block_on};
 use super::outcome::Outcome;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print, terminal};
-use crate::client::wire::{AccessKind, AccessRequest, PermissionEntry, Text};
-use crate::client::{ClientError, ClusterClient};
 
 /// The flags that all of these commands have.
 #[derive(Clone, Debug, Args)]

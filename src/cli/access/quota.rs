@@ -4,11 +4,11 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::{ArgGroup, Args, Subcommand};
+use kuberaft_client::client::wire::{AccessRequest, QuotaEntry, QuotaLimits};
+use kuberaft_server::config::Size;
 
 use super::{AccessFlags, NamedFlags, check_quota_prefix, shown, shown_name, source, table};
 use crate::cli::CliError;
-use crate::client::wire::{AccessRequest, QuotaEntry, QuotaLimits};
-use crate::config::Size;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(in crate::cli) enum QuotaCommand {

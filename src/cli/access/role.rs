@@ -1,14 +1,14 @@
 //! `kuberaft role`.
 
 use clap::{Args, Subcommand};
+use kuberaft_client::client::wire::{AccessRequest, RoleEntry};
+use kuberaft_core::kv::access::ROOT;
 
 use super::{
     AccessArgument, AccessFlags, NamedFlags, RangeFlags, access_name, keys_name, shown_name, source, table,
     warn_of_wildcard,
 };
 use crate::cli::{CliError, terminal};
-use crate::client::wire::{AccessRequest, RoleEntry};
-use crate::kv::access::ROOT;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(in crate::cli) enum RoleCommand {

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use kuberaft_client::client::wire::AccessRequest;
 
 use super::{AccessFlags, NamedFlags, shown_name, shown_names, source, table};
 use crate::cli::CliError;
 use crate::cli::credentials::new_password;
-use crate::client::wire::AccessRequest;
 
 #[derive(Clone, Debug, Subcommand)]
 pub(in crate::cli) enum UserCommand {

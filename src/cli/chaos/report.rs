@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
+use kuberaft_chaos::chaos::{FinalReport, RoundReport};
 use kuberaft_chaos::internal::{Fault, GuaranteeReport, RoundRow};
 use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
-
-use crate::chaos::{FinalReport, RoundReport};
 
 /// All rounds.
 pub(super) struct RunSummary<'a> {

@@ -6,24 +6,23 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, ValueEnum};
+use kuberaft_chaos::chaos::LoadSettings;
 use kuberaft_chaos::internal::{
     CustomFault, DEV_DEFAULT, DEV_KINDS, DataFolder, DevCluster, Fault, FaultPlan, FaultTarget, KUBE_DEFAULT,
     KUBE_KINDS, KubeCluster, NODES_DEFAULT, NODES_MAX, Rounds, StrikeKind, StrikeOutcome, StrikeProgress,
     Via, is_whom, parse_fault,
 };
+use kuberaft_server::config::Span;
 use kuberaft_server::internal as server;
+use kuberaft_server::internal::AdministratorAccess;
 
 use super::report::{RunSummary, round_line};
-use crate::chaos::LoadSettings;
 use crate::cli::endpoints::TlsFlags;
 use crate::cli::list::{CommaSeparated, list};
 use crate::cli::output::Format;
 use crate::cli::progress::ProgressLine;
 use crate::cli::signals::StopSignals;
-use crate::cli::{CliError, print};
-use crate::cli::{forwarding, release_access};
-use crate::config::Span;
-use kuberaft_server::internal::AdministratorAccess;
+use crate::cli::{CliError, forwarding, print, release_access};
 
 /// How long full health is waited for unless told otherwise: Kubernetes takes minutes to notice that a node is dead, and
 /// as long to start a pod that crashed a few times.

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clap::Args;
+use kuberaft_chaos::chaos::{FinalReport, Load, LoadSettings, Names, PodNames, Reach};
 use kuberaft_chaos::internal::{
     Control, JudgedRun, UnderTls, WatchProgress, authenticated, misunderstanding, rounds_table, serve_control,
 };
+use kuberaft_client::types::Address;
+use kuberaft_server::config::Span;
 use kuberaft_server::internal::AdministratorAccess;
 use tokio::net::TcpListener;
 
-use crate::chaos::{FinalReport, Load, LoadSettings, Names, PodNames, Reach};
 use crate::cli::client::block_on;
 use crate::cli::endpoints::{Given, TlsFlags};
 use crate::cli::list::{CommaSeparated, list};
 use crate::cli::output::Layout;
 use crate::cli::signals::StopSignals;
 use crate::cli::{CliError, endpoints, print};
-use crate::config::Span;
-use crate::types::Address;
 
 const CONTROL: &str = "Rounds are marked over HTTP at --listen:
   POST /rounds/NAME  end the current round, return its report (204 if there was none), start NAME

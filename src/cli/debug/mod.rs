@@ -6,13 +6,13 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use kuberaft_core::raft::HardState;
+use kuberaft_replica::storage::inspect;
+use kuberaft_replica::storage::wal::LogRecord;
 
 use self::show::{EntryJson, LogSummary, RecordJson, Verified};
 use super::output::Format;
 use super::{CliError, print};
-use crate::raft::HardState;
-use crate::storage::inspect;
-use crate::storage::wal::LogRecord;
 
 const DIRECTORY: &str = "The directory is a node's --data-dir, such as ./kuberaft-data/1 or ./kuberaft-dev/1. \
      The node must not be running.";
@@ -147,13 +147,13 @@ mod tests {
     use std::ops::ControlFlow;
 
     use bytes::Bytes;
+    use kuberaft_client::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
+    use kuberaft_core::kv::{Command, Condition, IdempotencyKey, Txn};
+    use kuberaft_core::raft::{AppendEntries, Entry, Payload};
+    use kuberaft_replica::storage::DataDir;
+    use kuberaft_replica::storage::wal::{Options, StoredEntry};
 
     use super::*;
-    use crate::kv::{Command, Condition, IdempotencyKey, Txn};
-    use crate::raft::{AppendEntries, Entry, Payload};
-    use crate::storage::DataDir;
-    use crate::storage::wal::{Options, StoredEntry};
-    use crate::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
     fn stored(index: u64, payload: &Payload) -> StoredEntry {
         let position = LogPosition { index: LogIndex(index), term: Term(2) };

@@ -2,19 +2,19 @@
 
 use std::fmt::Write;
 
+use kuberaft_client::client::wire::Text;
+use kuberaft_client::types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
+use kuberaft_core::kv::access::Principal;
+use kuberaft_core::kv::{Action, Command, Compare, CompareTarget, Keys, Op, Relation, Submission, Txn, Work};
+use kuberaft_core::raft::{Configuration, EntryKind, HardState, Payload};
+use kuberaft_replica::storage::inspect::DataDirReport;
+use kuberaft_replica::storage::wal::{Inspected, LogRecord, StoredEntry};
+use kuberaft_replica::storage::{AuditRecord, Cause};
 use kuberaft_types::internal::{on_one_line, shown_name};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::cli::output::utc;
-use crate::client::wire::Text;
-use crate::kv::access::Principal;
-use crate::kv::{Action, Command, Compare, CompareTarget, Keys, Op, Relation, Submission, Txn, Work};
-use crate::raft::{Configuration, EntryKind, HardState, Payload};
-use crate::storage::inspect::DataDirReport;
-use crate::storage::wal::{Inspected, LogRecord, StoredEntry};
-use crate::storage::{AuditRecord, Cause};
-use crate::types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
 
 /// Bytes of a key or value shown to people.
 const SHOWN_BYTES: usize = 40;

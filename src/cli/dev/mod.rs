@@ -79,7 +79,7 @@ pub(super) struct Dev {
 
 /// Runs the cluster until Ctrl-C or SIGTERM.
 pub(super) fn run(args: &Dev) -> Result<(), CliError> {
-    crate::storage::refuse_foreign(&args.data_dir)?;
+    kuberaft_replica::storage::refuse_foreign(&args.data_dir)?;
     let folder = Folder::open(&args.data_dir)?;
     let count = if args.fresh {
         args.nodes.unwrap_or(local::NODES_DEFAULT)

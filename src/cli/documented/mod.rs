@@ -11,10 +11,10 @@ use std::path::Path;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, FromArgMatches};
+use kuberaft_core::plant::Planted;
 
 use super::arguments::{definition, match_arguments, without_empty_variables};
 use super::{Cli, CliError};
-use crate::plant::Planted;
 
 /// The last release, as `VERSION/COMMIT`.
 const RELEASE: &str = "0.1.4/93a10ea7";

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kuberaft_client::client::internal::deep_folders;
+use kuberaft_client::client::wire::Text;
+use kuberaft_client::client::{ClientError, ClusterClient, Listing};
 use kuberaft_types::internal::{key_group, text_bytes};
 
 use super::{GROUPS_MAX, GroupUsage, PrefixUsage};
-use crate::client::internal::deep_folders;
-use crate::client::wire::Text;
-use crate::client::{ClientError, ClusterClient, Listing};
 
 #[derive(Default)]
 struct FolderTally {

@@ -9,6 +9,9 @@ use std::os::unix::ffi::OsStrExt;
 
 use clap::{Arg, ArgAction, Args, value_parser};
 use indicatif::{BinaryBytes, HumanCount};
+use kuberaft_client::client::internal::{QuotaUsage, quota_usage, sizes};
+use kuberaft_client::client::wire::Text;
+use kuberaft_client::client::{ClientError, ClusterClient};
 use kuberaft_types::internal::{Column, Table, on_one_line};
 use serde::Serialize;
 
@@ -17,9 +20,6 @@ use super::client::{ClientFlags, block_on};
 use super::listing::shown;
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::internal::{QuotaUsage, quota_usage, sizes};
-use crate::client::wire::Text;
-use crate::client::{ClientError, ClusterClient};
 
 const DETAILS: &str =
     "Groups the keys by the next `/`, largest first. Keys without one are grouped by the start of their

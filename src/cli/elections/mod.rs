@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use kuberaft_client::client::internal::{ElectionEntry, ElectionsReport};
+use kuberaft_client::types::{ClusterId, Term};
 use kuberaft_types::internal::{Column, Table, on_one_line};
 
 use self::reader::RecordReader;
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{AnswerFormat, Format, utc};
 use super::{CliError, print};
-use crate::client::internal::{ElectionEntry, ElectionsReport};
-use crate::types::{ClusterId, Term};
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// Far more than a member lists, so that none is printed twice.

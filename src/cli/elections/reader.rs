@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kuberaft_client::client::internal::{ElectionsReport, elections};
+use kuberaft_client::client::{ClientError, ClusterClient};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::CliError;
 use crate::cli::client::ClientFlags;
 use crate::cli::outcome::Outcome;
-use crate::client::internal::{ElectionsReport, elections};
-use crate::client::{ClientError, ClusterClient};
 
 /// An ordinary election is over by then, and its winner waits no longer for the others' accounts of it.
 const PENDING_MAX: Duration = Duration::from_secs(3);

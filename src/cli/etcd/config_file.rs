@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use kuberaft_client::input;
 use serde_json::Value;
 use serde_saphyr::options::DuplicateKeyPolicy;
 
 use super::given::GivenValue;
 use crate::cli::CliError;
-use crate::input;
 
 /// Go writes these durations as numbers of nanoseconds.
 const DURATIONS: [&str; 4] = [

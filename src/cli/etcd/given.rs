@@ -6,14 +6,14 @@ use std::fmt::Display;
 use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use kuberaft_client::input;
+use kuberaft_client::input::internal::typos_between;
 
 use super::config_file;
 use super::table::{EtcdFlag, FLAGS, PROTECTIONS, Support};
 use crate::cli::CliError;
 use crate::cli::serve::Notices;
 use crate::cli::variables::{self, Environment, TYPOS_MAX, UnknownVariable};
-use crate::input;
-use crate::input::internal::typos_between;
 
 /// Images of etcd set these, and they are not flags.
 const OTHER_VARIABLES: [&str; 2] = ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH"];

@@ -12,21 +12,21 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use given::GivenFlags;
+use kuberaft_core::membership::InitialMember;
+use kuberaft_node::api::http::AllowedHost;
+use kuberaft_node::transport::internal::dialled;
+use kuberaft_replica::storage::internal::{Marker, find_log, refuse_lost_data};
+use kuberaft_replica::storage::{DataDir, StorageError};
 use kuberaft_server::internal::{NodeSettings, Program};
+use kuberaft_server::recovery::{PeerSources, Presence, RecoveryTarget, RefoundError, survey_with};
+use kuberaft_server::server::ListenPlace;
+use table::{EtcdFlag, FLAGS};
+use translate::Translation;
 
 use super::serve::{self, Notices};
 use super::variables::Environment;
 use super::{CliError, invocation, print};
-use crate::api::http::AllowedHost;
-use crate::membership::InitialMember;
-use crate::recovery::{PeerSources, Presence, RecoveryTarget, RefoundError, survey_with};
-use crate::server::ListenPlace;
-use crate::storage::internal::{Marker, find_log, refuse_lost_data};
-use crate::storage::{DataDir, StorageError};
-use crate::transport::internal::dialled;
-use given::GivenFlags;
-use table::{EtcdFlag, FLAGS};
-use translate::Translation;
 
 const SETTINGS: &str = "\
 As in etcd, every flag can also be set as an environment variable: --data-dir is ETCD_DATA_DIR.

@@ -2,17 +2,17 @@
 
 use std::str::FromStr;
 
+use kuberaft_client::tls::internal::dial_with;
+use kuberaft_client::tls::{IdentitySettings, PortSettings, TlsVersion};
+use kuberaft_client::types::{Address, Name};
+use kuberaft_server::config::ListedPeer;
 use kuberaft_server::internal::{Setting, SettingProblem, ValueError, list_peers};
+use kuberaft_server::server::{ClientListener, ListenPlace};
 
 use super::given::{GivenValue, entries};
 use super::spelling::rejected;
 use super::translate::{Store, Translation};
 use crate::cli::CliError;
-use crate::config::ListedPeer;
-use crate::server::{ClientListener, ListenPlace};
-use crate::tls::internal::dial_with;
-use crate::tls::{IdentitySettings, PortSettings, TlsVersion};
-use crate::types::{Address, Name};
 
 /// Flags that cannot take effect without another one.
 const NEEDS: [(&str, &str); 14] = [

@@ -5,16 +5,16 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
+use kuberaft_client::types::Name;
+use kuberaft_node::credentials::BCRYPT_COSTS;
+use kuberaft_node::service::AdminAccess;
+use kuberaft_node::service::internal::wait_until_ready;
+use kuberaft_server::config::{LogFormat, Size, Span};
 use kuberaft_server::internal::{CompactionMode, Setting, SettingsBuilder};
 
 use super::given::{GivenFlags, GivenValue};
 use super::spelling::{etcd_name, rejected};
 use crate::cli::CliError;
-use crate::config::{LogFormat, Size, Span};
-use crate::credentials::BCRYPT_COSTS;
-use crate::service::AdminAccess;
-use crate::service::internal::wait_until_ready;
-use crate::types::Name;
 
 /// etcd allows for as much around a request.
 const AROUND_REQUEST_BYTES: usize = 512 << 10;

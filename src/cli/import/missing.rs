@@ -1,13 +1,14 @@
 //! `kuberaft import --missing`: creates keys without overwriting any.
 
-use super::Written;
-use super::source::SourceKey;
-use crate::client::wire::{
+use kuberaft_client::client::wire::{
     CompareRequest, OpReport, OpRequest, Operand, RelationName, TargetName, TxnRequest,
 };
-use crate::client::{ClientError, ClusterClient};
-use crate::service::TXN_OPS_MAX;
-use crate::types::{Condition, IdempotencyKey};
+use kuberaft_client::client::{ClientError, ClusterClient};
+use kuberaft_client::types::{Condition, IdempotencyKey};
+use kuberaft_node::service::TXN_OPS_MAX;
+
+use super::Written;
+use super::source::SourceKey;
 
 /// Keys in one request. A nested transaction may have only as many operations as the outer one leaves over, and each needs one.
 pub(super) const KEYS_MAX: usize = TXN_OPS_MAX - 1;

@@ -10,21 +10,21 @@ use std::io::Read;
 use std::path::PathBuf;
 
 use clap::Args;
+use input::RereadableInput;
+use kuberaft_client::client::wire::TxnRequest;
+use kuberaft_client::client::{ClientError, ClusterClient};
+use kuberaft_client::types::{Condition, IdempotencyKey, Revision};
+use kuberaft_node::service::TXN_OPS_MAX;
 use kuberaft_types::internal::shown_key;
+use preview::{ImportPreview, current_entries};
 use serde::Serialize;
+use source::{Exporter, KeySource, SourceKey};
 
 use super::client::{ClientFlags, block_on};
 use super::keys::random_idempotency_key;
 use super::output::{AnswerFormat, Format};
 use super::snapshot::KeyFlags;
 use super::{CliError, file, print, progress, terminal};
-use crate::client::wire::TxnRequest;
-use crate::client::{ClientError, ClusterClient};
-use crate::service::TXN_OPS_MAX;
-use crate::types::{Condition, IdempotencyKey, Revision};
-use input::RereadableInput;
-use preview::{ImportPreview, current_entries};
-use source::{Exporter, KeySource, SourceKey};
 
 /// A transaction has objects of at most this length in total, in bytes, or a single object.
 const TXN_BYTES: usize = 512 << 10;

@@ -3,15 +3,15 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
+use kuberaft_client::client::wire::{GetRequest, KeyEntry, OpReport, OpRequest, Text, TxnRequest};
+use kuberaft_client::client::{ClientError, ClusterClient};
+use kuberaft_client::types::IdempotencyKey;
 use kuberaft_types::internal::on_one_line;
 use serde::Serialize;
 
 use super::source::SourceKey;
 use crate::cli::output::Format;
 use crate::cli::{CliError, print, progress};
-use crate::client::wire::{GetRequest, KeyEntry, OpReport, OpRequest, Text, TxnRequest};
-use crate::client::{ClientError, ClusterClient};
-use crate::types::IdempotencyKey;
 
 /// What the import would have done so far.
 #[derive(Default, Serialize)]

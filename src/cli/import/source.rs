@@ -7,6 +7,10 @@ use std::path::Path;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::ValueEnum;
+use kuberaft_client::client::wire::{OpRequest, PutRequest, Text};
+use kuberaft_client::input;
+use kuberaft_client::input::{JsonRecord, JsonRecordError, JsonRecords};
+use kuberaft_client::types::LeaseId;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -14,9 +18,6 @@ use serde_json::Value;
 use super::losses::{Loss, Losses};
 use crate::cli::CliError;
 use crate::cli::snapshot::KeyFlags;
-use crate::client::wire::{OpRequest, PutRequest, Text};
-use crate::input::{self, JsonRecord, JsonRecordError, JsonRecords};
-use crate::types::LeaseId;
 
 /// Longest object, in bytes: the longest value that a server can be set to take, with each byte written as `\u0000`.
 const OBJECT_BYTES_MAX: usize = 20 << 20;

@@ -11,22 +11,22 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use kuberaft_client::types::{ClusterId, LogIndex, Name, NodeId};
+use kuberaft_core::membership::InitialMember;
+use kuberaft_replica::storage::internal::Marker;
+use kuberaft_server::config::{InitialCluster, PeerTlsFlags};
 use kuberaft_server::internal::{GivenPeerTls, InterruptibleRecovery};
+use kuberaft_server::recovery::{
+    Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey_with,
+};
+use kuberaft_server::server::kept_secret;
+use report::RecoveryReport;
+pub(super) use restore::{RestoreReleaseFlags, restore_release};
 
 use super::client::block_on;
 use super::output::{AnswerFormat, Format};
 use super::place::{LatchBefore, LatchReport, PlaceFlags};
 use super::{CliError, invocation, print};
-use crate::config::{InitialCluster, PeerTlsFlags};
-use crate::membership::InitialMember;
-use crate::recovery::{
-    Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey_with,
-};
-use crate::server::kept_secret;
-use crate::storage::internal::Marker;
-use crate::types::{ClusterId, LogIndex, Name, NodeId};
-use report::RecoveryReport;
-pub(super) use restore::{RestoreReleaseFlags, restore_release};
 
 const WHEN: &str = "Use this only when a majority of the voters is permanently lost, along with their \
     disks. If they can come back, start them instead. If several nodes survive, run this on each without \

@@ -3,15 +3,15 @@
 //! Each step that cannot be undone is recorded on the StatefulSet first, so running the command again resumes it.
 
 use futures_util::future::join_all;
+use kuberaft_client::types::ClusterId;
+use kuberaft_core::membership::latch::Latch;
+use kuberaft_server::internal::{RecoveryAdmin, RecoveryRecord, RecoveryStepError, Release};
+use kuberaft_server::k8s::{KubeError, LatchMap};
 
 use super::super::forwarding::find;
 use super::super::{CliError, print};
 use super::volumes::{VolumeContent, choose};
 use super::{Recover, is_agreed};
-use crate::k8s::{KubeError, LatchMap};
-use crate::membership::latch::Latch;
-use crate::types::ClusterId;
-use kuberaft_server::internal::{RecoveryAdmin, RecoveryRecord, RecoveryStepError, Release};
 
 /// A recovery of one release.
 struct ReleaseRecovery<'a> {

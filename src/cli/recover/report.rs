@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use kuberaft_client::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
+use kuberaft_replica::storage::Place;
 use kuberaft_server::internal::InterruptibleRecovery;
+use kuberaft_server::recovery::{Majority, Presence, Recovery};
 use serde::Serialize;
 
 use super::super::place::{LatchBefore, LatchReport};
 use super::{MAY_BE_LOST, Recover};
-use crate::recovery::{Majority, Presence, Recovery};
-use crate::storage::Place;
-use crate::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
 
 /// What there is, what was done or would be.
 #[derive(Debug, Serialize)]

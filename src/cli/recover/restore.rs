@@ -5,9 +5,12 @@
 
 use clap::Args;
 use futures_util::future::join_all;
+use kuberaft_client::types::{ClusterId, Revision};
+use kuberaft_core::membership::latch::Latch;
 use kuberaft_server::internal::{
     RecoveryAdmin, RecoveryStepError, Release, RestorePod, RestoreRecord, RestoreStage,
 };
+use kuberaft_server::k8s::LatchMap;
 use serde::Deserialize;
 
 use super::super::client::block_on;
@@ -17,9 +20,6 @@ use super::super::output::utc;
 use super::super::{CliError, print};
 use super::is_agreed;
 use super::volumes::VolumeContent;
-use crate::k8s::LatchMap;
-use crate::membership::latch::Latch;
-use crate::types::{ClusterId, Revision};
 
 /// The flags of `restore-release`.
 #[derive(Clone, Debug, Args)]

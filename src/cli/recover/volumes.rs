@@ -1,8 +1,7 @@
 //! What the volumes of a release hold, and which of them a recovery continues with.
 
+use kuberaft_client::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
 use serde::Deserialize;
-
-use crate::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
 
 /// Parts of the errors by which `recover` says that a directory holds no member's data.
 const NO_DATA: [&str; 3] =
@@ -109,8 +108,9 @@ pub(super) fn choose(
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_client::types::{LogIndex, Term};
+
     use super::*;
-    use crate::types::{LogIndex, Term};
 
     const LOST: ClusterId = ClusterId(7);
 

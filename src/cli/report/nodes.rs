@@ -7,14 +7,14 @@ use futures_util::future::join_all;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
+use kuberaft_client::client::{Client, ClientError, Endpoint};
+use kuberaft_client::tls::Connector;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::super::CliError;
 use super::super::client::ClientFlags;
 use super::archive::{Archive, plain_name};
-use crate::client::{Client, ClientError, Endpoint};
-use crate::tls::Connector;
 
 /// A file of the report, and the request whose answer it holds. None of them has keys or values.
 const ANSWERS: [(&str, &str); 8] = [

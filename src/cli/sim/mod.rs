@@ -9,17 +9,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use kuberaft_core::plant::Planted;
+use kuberaft_node::transport;
+use kuberaft_server::config::Span;
+use kuberaft_sim::sim::faults::FaultKind;
+use kuberaft_sim::sim::internal::{run_archive, run_damage, run_follow, run_kubernetes, run_mixed, run_sick};
+use kuberaft_sim::sim::lies::WireCodec;
+use kuberaft_sim::sim::mix::Mix;
+use kuberaft_sim::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
 
 use super::list::{CommaSeparated, list};
 use super::{CliError, file, plant, print};
-use crate::config::Span;
-use crate::plant::Planted;
-use crate::sim::faults::FaultKind;
-use crate::sim::internal::{run_archive, run_damage, run_follow, run_kubernetes, run_mixed, run_sick};
-use crate::sim::lies::WireCodec;
-use crate::sim::mix::Mix;
-use crate::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
-use crate::transport;
 
 /// Time between two lines of progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -379,8 +379,9 @@ fn command_options(plan: &RunPlan) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
+    use kuberaft_core::plant::Plant;
+
     use super::*;
-    use crate::plant::Plant;
 
     #[test]
     fn seeds_are_a_range() {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Instant;
 
+use kuberaft_sim::sim::hunt::{Hunt, hunt};
+use kuberaft_sim::sim::run::{RunFailure, RunPlan};
+
 use super::{CliError, Planted, Sim, command_options, file, print};
-use crate::sim::hunt::{Hunt, hunt};
-use crate::sim::run::{RunFailure, RunPlan};
 
 /// A bug must be caught within so many seeds from any start.
 const SEEDS_MOST: u64 = 2000;

@@ -9,6 +9,7 @@ use clap::Args;
 use futures_util::FutureExt;
 use kuberaft_archiver::internal::{ArchiveMetrics, ArchiveRunError, ArchiverSettings, Shelf, run_archiver};
 use kuberaft_backup::internal::ArchiveSchedule;
+use kuberaft_server::config::{Size, Span};
 use tokio::sync::Notify;
 
 use super::super::CliError;
@@ -16,7 +17,6 @@ use super::super::client::{ClientFlags, block_on, unless_interrupted};
 use super::keys::KeyFlags;
 use super::notices::StderrObserver;
 use super::save::{OBJECT_STORES, access};
-use crate::config::{Size, Span};
 
 /// The flags of `archive`.
 #[derive(Clone, Debug, Args)]

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use clap::Args;
 use kuberaft_archiver::internal::{Shelf, ShelfStore};
 use kuberaft_backup::internal::{Inventory, ListedBackup, LogReach, inventory};
+use kuberaft_client::types::Revision;
+use kuberaft_replica::replica::snapshot::file::About;
 use serde::Serialize;
 
 use super::super::client::block_on;
@@ -13,8 +15,6 @@ use super::super::output::{Layout, Output, utc};
 use super::super::{CliError, print};
 use super::keys::KeyFlags;
 use super::notices::StderrObserver;
-use crate::replica::snapshot::file::About;
-use crate::types::Revision;
 
 /// The flags of `snapshot list`.
 #[derive(Clone, Debug, Args)]

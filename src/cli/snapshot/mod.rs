@@ -14,6 +14,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kuberaft_archiver::internal::{ArchiveNotice, ArchiveObserver, Restorable, open_either, resolve};
 use kuberaft_backup::internal::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
+use kuberaft_client::types::{ClusterId, Name, Revision};
+use kuberaft_core::membership::LONG_REVISION;
+use kuberaft_replica::replica::snapshot::file::{About, Totals};
+use kuberaft_replica::storage::internal::abandon_restore;
+use kuberaft_replica::storage::is_empty;
 use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 
@@ -28,12 +33,6 @@ use super::client::block_on;
 use super::output::{Layout, Output, utc};
 use super::place::PlaceFlags;
 use super::{CliError, invocation, print};
-use crate::membership::LONG_REVISION;
-use crate::replica::snapshot::file::{About, Totals};
-use crate::storage::internal::abandon_restore;
-use crate::storage::is_empty;
-
-use crate::types::{ClusterId, Name, Revision};
 
 /// The commands below `snapshot`.
 #[derive(Clone, Debug, Subcommand)]

@@ -9,12 +9,12 @@ use kuberaft_archiver::internal::{
     ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind,
 };
 use kuberaft_backup::internal::{ArchiverEvent, Backup, RestoreNotice, rfc3339};
+use kuberaft_client::types::Revision;
+use kuberaft_node::service::ServiceSettings;
 
 use super::super::client::warn_of_silence;
 use super::super::output::utc;
 use super::super::progress::{self, ProgressLine, ProgressUnit};
-use crate::service::ServiceSettings;
-use crate::types::Revision;
 
 /// Shows everything on standard error.
 pub(super) struct StderrObserver;

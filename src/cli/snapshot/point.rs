@@ -5,13 +5,13 @@ use std::path::Path;
 use clap::Args;
 use kuberaft_archiver::internal::{ReadError, StoredState};
 use kuberaft_backup::internal::{Keyring, RestoreGoal, RestorePoint};
+use kuberaft_client::types::ClusterId;
 
 use super::super::CliError;
 use super::super::client::block_on;
 use super::super::moment::{parse_revision_or_time, parse_time};
 use super::keys::KeyFlags;
 use super::notices::StderrObserver;
-use crate::types::ClusterId;
 
 /// The flags that choose a state of an archive.
 #[derive(Clone, Debug, Args)]

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kuberaft_archiver::internal::{ClusterAccess, Shelf, SnapshotSink, confirm, download, finish, prune};
 use kuberaft_backup::internal::Retention;
+use kuberaft_client::client::Consistency;
+use kuberaft_server::config::Span;
 
 use super::super::CliError;
 use super::super::client::{ClientFlags, ReadMode, block_on, unless_interrupted};
@@ -14,8 +16,6 @@ use super::super::output::Output;
 use super::keys::KeyFlags;
 use super::notices::StderrObserver;
 use super::{SnapshotReport, report, table};
-use crate::client::Consistency;
-use crate::config::Span;
 
 pub(super) const OBJECT_STORES: &str =
     "Object stores: s3://BUCKET/PATH (Amazon S3 or compatible), gs://BUCKET/PATH (Google Cloud Storage),

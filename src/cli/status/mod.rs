@@ -9,6 +9,12 @@ use std::time::Duration;
 use clap::Args;
 use console::Style;
 use indicatif::{BinaryBytes, HumanCount};
+use kuberaft_client::client::internal::{QuotaUsage, StatusExtras, full_status};
+use kuberaft_client::client::{Client, ClientError, Endpoint, StatusReport};
+use kuberaft_client::tls::Connector;
+use kuberaft_client::types::ClusterId;
+use kuberaft_server::config::Span;
+use kuberaft_server::k8s::{RolloutProgress, StatefulSetRollout};
 use kuberaft_types::internal::{Column, Finding, Severity, Table};
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -19,12 +25,6 @@ use super::client::{ClientFlags, block_on, unless_interrupted, with_likely_cause
 use super::outcome::Outcome;
 use super::output::{Layout, Output};
 use super::{CliError, forwarding, print, release_access, terminal};
-use crate::client::internal::{QuotaUsage, StatusExtras, full_status};
-use crate::client::{Client, ClientError, Endpoint, StatusReport};
-use crate::config::Span;
-use crate::k8s::{RolloutProgress, StatefulSetRollout};
-use crate::tls::Connector;
-use crate::types::ClusterId;
 
 /// How often is looked while waiting.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -424,10 +424,11 @@ fn row(answer: &EndpointStatus, status: &StatusReport) -> [String; 8] {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_client::client::internal::RollbackReport;
+    use kuberaft_client::client::wire::MemberReport;
+    use kuberaft_client::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
+
     use super::*;
-    use crate::client::internal::RollbackReport;
-    use crate::client::wire::MemberReport;
-    use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
     fn report(name: &str) -> StatusReport {
         StatusReport {

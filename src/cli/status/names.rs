@@ -5,15 +5,15 @@ use std::fmt;
 use std::time::Duration;
 
 use indicatif::{BinaryBytes, HumanCount};
+use kuberaft_client::client::internal::{ExposedClient, Exposure, StatusExtras, top};
+use kuberaft_client::client::wire::QuotaEntry;
 use kuberaft_core::internal::FindingCode;
+use kuberaft_core::kv::access::nears_limit;
 use serde::Serialize;
 use tokio::time::timeout;
 
 use super::super::client::ClientFlags;
 use super::super::terminal;
-use crate::client::internal::{ExposedClient, Exposure, StatusExtras, top};
-use crate::client::wire::QuotaEntry;
-use crate::kv::access::nears_limit;
 
 /// They only add to the status, which must come soon also when the cluster is in trouble. A member waits 2 s for a silent one.
 const WAIT_MAX: Duration = Duration::from_secs(3);

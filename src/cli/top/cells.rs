@@ -4,9 +4,8 @@ use std::net::IpAddr;
 
 use console::{measure_text_width, truncate_str};
 use indicatif::{BinaryBytes, HumanCount};
+use kuberaft_client::client::internal::{TopClient, TopCounts, TopKeys, TopRow};
 use kuberaft_types::internal::{on_one_line, shortened};
-
-use crate::client::internal::{TopClient, TopCounts, TopKeys, TopRow};
 
 /// In the order of [`TopCounts::to_array`].
 pub(super) const MEASURES: [&str; TopCounts::MEASURES] =

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use console::Term;
+use kuberaft_client::client::ClusterClient;
+use kuberaft_client::client::internal::{TopReport, top};
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::output::{AnswerFormat, Format};
 use super::{CliError, print};
-use crate::client::ClusterClient;
-use crate::client::internal::{TopReport, top};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -1,10 +1,10 @@
 //! Lays out the tables of `top`, for a pipe or for a terminal of any size.
 
 use console::{style, truncate_str};
+use kuberaft_client::client::internal::TopReport;
 use kuberaft_types::internal::on_one_line;
 
 use super::tables::{Room, first_ranks, holdings, hot_keys, members, rankings, slow, work};
-use crate::client::internal::TopReport;
 
 const TITLE: &str = "The last minute. ~ marks an estimate.";
 
@@ -70,11 +70,11 @@ fn compact(report: &TopReport, room: Room) -> String {
 #[cfg(test)]
 mod tests {
     use console::measure_text_width;
-
-    use super::*;
-    use crate::client::internal::{
+    use kuberaft_client::client::internal::{
         MemberLatency, SlowRequest, TopCause, TopClient, TopCounts, TopHolding, TopRow,
     };
+
+    use super::*;
 
     fn busy(client: &TopClient) -> TopReport {
         let counts = TopCounts {

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 
 use console::style;
 use indicatif::{BinaryBytes, HumanCount};
+use kuberaft_client::client::internal::{TopClient, TopKeys, TopReport, TopRow, TopTable};
 use kuberaft_types::internal::{Column, Table, on_one_line, shortened};
 
 use super::cells::{
     BYTES, MEASURES, REQUESTS, SCANNED, WORK, client_name, count, duration, keep_end, keys_name, method_name,
 };
-use crate::client::internal::{TopClient, TopKeys, TopReport, TopRow, TopTable};
 
 /// How much of a report a table shows.
 #[derive(Clone, Copy)]

@@ -3,13 +3,13 @@
 mod relay;
 
 use clap::Args;
+use kuberaft_client::client::Client;
 use tokio::net::TcpListener;
 
 use self::relay::Relay;
 use super::client::{ClientFlags, block_on, unless_interrupted, warn_of_silence};
 use super::forwarding::Ports;
 use super::{CliError, browser, print};
-use crate::client::Client;
 
 /// The flags of `ui`.
 #[derive(Clone, Debug, Args)]

@@ -21,13 +21,13 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use kuberaft_client::client::Credentials;
+use kuberaft_client::tls::{Connector, Wire};
 use subtle::ConstantTimeEq;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 
 use crate::cli::CliError;
-use crate::client::Credentials;
-use crate::tls::{Connector, Wire};
 
 type Failure = Box<dyn Error + Send + Sync>;
 /// The connection to a pod that belongs to one of the browser's.

@@ -2,23 +2,23 @@
 //! to compare with, it must pass the same checks.
 
 use bytes::Bytes;
-use kuberaft::etcd::etcdserverpb::cluster_client::ClusterClient;
-use kuberaft::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
-use kuberaft::etcd::etcdserverpb::lease_client::LeaseClient;
-use kuberaft::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use kuberaft::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
-use kuberaft::etcd::etcdserverpb::request_op::Request;
-use kuberaft::etcd::etcdserverpb::response_op::Response;
-use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
-use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
-use kuberaft::etcd::etcdserverpb::{
+use kuberaft_node::etcd::etcdserverpb::cluster_client::ClusterClient;
+use kuberaft_node::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use kuberaft_node::etcd::etcdserverpb::kv_client::KvClient;
+use kuberaft_node::etcd::etcdserverpb::lease_client::LeaseClient;
+use kuberaft_node::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use kuberaft_node::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kuberaft_node::etcd::etcdserverpb::request_op::Request;
+use kuberaft_node::etcd::etcdserverpb::response_op::Response;
+use kuberaft_node::etcd::etcdserverpb::watch_client::WatchClient;
+use kuberaft_node::etcd::etcdserverpb::watch_request::RequestUnion;
+use kuberaft_node::etcd::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest, MemberListRequest, PutRequest, RangeRequest, RangeResponse,
     RequestOp, StatusRequest, TxnRequest, TxnResponse, WatchCancelRequest, WatchCreateRequest,
     WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use kuberaft::etcd::mvccpb::event::EventType;
+use kuberaft_node::etcd::mvccpb::event::EventType;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 use serde_json::json;
 
 use super::STEADY;

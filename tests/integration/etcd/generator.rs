@@ -1,11 +1,11 @@
 //! Random operations on few keys, so that they meet.
 
 use bytes::Bytes;
-use kuberaft::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use kuberaft::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
-use kuberaft::etcd::etcdserverpb::request_op::Request;
-use kuberaft::etcd::etcdserverpb::watch_create_request::FilterType;
-use kuberaft::etcd::etcdserverpb::{
+use kuberaft_node::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use kuberaft_node::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kuberaft_node::etcd::etcdserverpb::request_op::Request;
+use kuberaft_node::etcd::etcdserverpb::watch_create_request::FilterType;
+use kuberaft_node::etcd::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, HashKvRequest, LeaseGrantRequest, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     WatchCreateRequest,

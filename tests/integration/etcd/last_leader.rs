@@ -4,8 +4,8 @@ use std::fs;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use kuberaft::etcd::etcdserverpb::PutRequest;
-use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
+use kuberaft_node::etcd::etcdserverpb::PutRequest;
+use kuberaft_node::etcd::etcdserverpb::kv_client::KvClient;
 use serde_json::json;
 
 use super::command::{EtcdNode, exchange};

@@ -1,7 +1,7 @@
 //! Changes of members by etcd's calls. `tests/etcd/clients/run Members` compares them with a real etcd.
 
-use kuberaft::etcd::etcdserverpb::cluster_client::ClusterClient;
-use kuberaft::etcd::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest};
+use kuberaft_node::etcd::etcdserverpb::cluster_client::ClusterClient;
+use kuberaft_node::etcd::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest};
 
 use crate::harness::{Cluster, runtime};
 

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
-use kuberaft::etcd::etcdserverpb::lease_client::LeaseClient;
-use kuberaft::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use kuberaft::etcd::etcdserverpb::{
+use kuberaft_node::etcd::etcdserverpb::kv_client::KvClient;
+use kuberaft_node::etcd::etcdserverpb::lease_client::LeaseClient;
+use kuberaft_node::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use kuberaft_node::etcd::etcdserverpb::{
     DeleteRangeRequest, HashKvRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, SnapshotRequest,
 };
 use serde_json::{Value, json};

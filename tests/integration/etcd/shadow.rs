@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 use serde_json::json;
 
 use super::following::{

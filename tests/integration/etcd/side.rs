@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hyper_util::rt::TokioIo;
-use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
-use kuberaft::etcd::etcdserverpb::lease_client::LeaseClient;
-use kuberaft::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use kuberaft::etcd::etcdserverpb::range_request::SortTarget;
-use kuberaft::etcd::etcdserverpb::request_op::Request;
-use kuberaft::etcd::etcdserverpb::response_op::Response;
-use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
-use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
-use kuberaft::etcd::etcdserverpb::{
+use kuberaft_client::tls::Connector;
+use kuberaft_node::etcd::etcdserverpb::kv_client::KvClient;
+use kuberaft_node::etcd::etcdserverpb::lease_client::LeaseClient;
+use kuberaft_node::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use kuberaft_node::etcd::etcdserverpb::range_request::SortTarget;
+use kuberaft_node::etcd::etcdserverpb::request_op::Request;
+use kuberaft_node::etcd::etcdserverpb::response_op::Response;
+use kuberaft_node::etcd::etcdserverpb::watch_client::WatchClient;
+use kuberaft_node::etcd::etcdserverpb::watch_request::RequestUnion;
+use kuberaft_node::etcd::etcdserverpb::{
     CompactionResponse, DeleteRangeResponse, HashKvResponse, LeaseGrantResponse, LeaseLeasesResponse,
     LeaseRevokeResponse, LeaseTimeToLiveResponse, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
     ResponseOp, TxnResponse, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
     WatchResponse,
 };
-use kuberaft::etcd::mvccpb::KeyValue;
-use kuberaft::tls::Connector;
+use kuberaft_node::etcd::mvccpb::KeyValue;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;

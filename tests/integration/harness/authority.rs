@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kuberaft::tls::{Connector, ConnectorSettings, IdentitySettings};
+use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     date_time_ymd,

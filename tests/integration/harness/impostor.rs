@@ -3,19 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft::membership::{
+use kuberaft_client::metrics::Metrics;
+use kuberaft_client::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_core::membership::{
     AdminFuture, AdminRequest, Administrator, Bootstrap, BootstrapRecord, Entrance, Formed, InitialCluster,
     InitialMember, JoinPolicy, Local, RemovedBy, Standing,
 };
-use kuberaft::metrics::Metrics;
-use kuberaft::raft::Configuration;
-use kuberaft::replica::snapshot::{Chunk, Header, Receive, SnapshotRefused};
-use kuberaft::supervision::Tasks;
-use kuberaft::transport::{
-    self, BootstrapStore, Neighbours, OnLost, PeerDirectory, PeerService, Peers, PeersContext, ReplicaPort,
+use kuberaft_core::raft::Configuration;
+use kuberaft_node::supervision::Tasks;
+use kuberaft_node::transport;
+use kuberaft_node::transport::{
+    BootstrapStore, Neighbours, OnLost, PeerDirectory, PeerService, Peers, PeersContext, ReplicaPort,
     Resolver, StoreError, TransportSettings,
 };
-use kuberaft::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_replica::replica::snapshot::{Chunk, Header, Receive, SnapshotRefused};
 use tokio::sync::oneshot;
 
 use super::{Node, runtime};

@@ -7,9 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft::client::{Client, ClientError, Consistency, WriteOutcome};
-use kuberaft::linearizability::{self, Call, CallOutcome, Operation, Returned};
-use kuberaft::types::{Condition, Instant, Revision};
+use kuberaft_client::client::{Client, ClientError, Consistency, WriteOutcome};
+use kuberaft_client::types::{Condition, Instant, Revision};
+use kuberaft_sim::linearizability;
+use kuberaft_sim::linearizability::{Call, CallOutcome, Operation, Returned};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 

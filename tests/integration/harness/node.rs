@@ -10,9 +10,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft::client::{Client, ClientError, Consistency, GetResult, PutResult, StatusReport};
-use kuberaft::tls::Connector;
-use kuberaft::types::Condition;
+use kuberaft_client::client::{Client, ClientError, Consistency, GetResult, PutResult, StatusReport};
+use kuberaft_client::tls::Connector;
+use kuberaft_client::types::Condition;
 use rustix::process::Signal;
 use socket2::{Domain, Socket, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

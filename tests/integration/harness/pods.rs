@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Output;
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 use serde_json::{Value, json};
 
 use super::{Cluster, Port, program, runtime};

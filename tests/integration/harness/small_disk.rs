@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use kuberaft::storage::space::free_bytes;
+use kuberaft_replica::storage::space::free_bytes;
 
 use super::{Node, skip};
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 use rustix::process::Signal;
 
 use crate::harness::{Cluster, Process, program, skip, until};

@@ -1,15 +1,14 @@
 //! Backups: saved under load, verified, restored as another cluster; damaged ones refused.
 
-use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
+use std::{fs, thread};
 
-use kuberaft::client::Consistency;
-use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
-use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
-use kuberaft::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use kuberaft::types::{ClusterId, Condition, Revision};
+use kuberaft_client::client::Consistency;
+use kuberaft_client::types::{ClusterId, Condition, Revision};
+use kuberaft_node::etcd::etcdserverpb::watch_client::WatchClient;
+use kuberaft_node::etcd::etcdserverpb::watch_request::RequestUnion;
+use kuberaft_node::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use serde_json::Value;
 use tokio_stream::StreamExt;
 

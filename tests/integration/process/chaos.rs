@@ -1,6 +1,6 @@
 //! `kuberaft chaos watch`: rounds marked over HTTP while a leader is killed, and a server that forgets.
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 use serde_json::Value;
 
 use crate::harness::{Cluster, Forgetful, Watch, report, until};

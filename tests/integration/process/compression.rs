@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kuberaft::client::Consistency;
-use kuberaft::raft::FEATURE_LEVEL;
-use kuberaft::types::FeatureLevel;
+use kuberaft_client::client::Consistency;
+use kuberaft_client::types::FeatureLevel;
+use kuberaft_core::raft::FEATURE_LEVEL;
 use serde_json::{Value, json};
 
 use super::archive::{archived, archiver};

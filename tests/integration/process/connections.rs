@@ -4,10 +4,10 @@ use std::fs;
 use std::io::Write;
 
 use futures_util::future::join_all;
-use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
-use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
-use kuberaft::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use kuberaft::tls::Wire;
+use kuberaft_client::tls::Wire;
+use kuberaft_node::etcd::etcdserverpb::watch_client::WatchClient;
+use kuberaft_node::etcd::etcdserverpb::watch_request::RequestUnion;
+use kuberaft_node::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 
 use crate::harness::{Cluster, Node, Random, copy, flip, is_quick, report, segment, until, used_bytes};
 

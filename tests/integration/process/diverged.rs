@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kuberaft::kv::{Record, Row};
-use kuberaft::raft::AppendEntries;
-use kuberaft::replica::recovery::{StoredReplica, survivor};
-use kuberaft::storage::wal::Options;
-use kuberaft::storage::{Checkpoint, DataDir, NewData, Opened, Remake, Staging};
-use kuberaft::types::IoId;
+use kuberaft_client::types::IoId;
+use kuberaft_core::kv::{Record, Row};
+use kuberaft_core::raft::AppendEntries;
+use kuberaft_replica::replica::recovery::{StoredReplica, survivor};
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{Checkpoint, DataDir, NewData, Opened, Remake, Staging};
 
 use crate::harness::{Cluster, Node, until};
 

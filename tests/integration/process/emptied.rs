@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use kuberaft::client::ClientError;
-use kuberaft::types::{ClusterId, NodeId};
+use kuberaft_client::client::ClientError;
+use kuberaft_client::types::{ClusterId, NodeId};
 
 use crate::harness::{Cluster, Load, Node, Plan, until};
 

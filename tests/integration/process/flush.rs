@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use kuberaft::types::Condition;
+use kuberaft_client::types::Condition;
 
 use crate::harness::{Cluster, Load, Node, Plan, can_trace, report, traced, until};
 
@@ -88,7 +88,7 @@ fn steps(trace: &str) -> Vec<Step> {
 
 /// One client that writes on one connection.
 fn write_one_by_one(node: &Node) {
-    let all = async |mut client: kuberaft::client::Client| {
+    let all = async |mut client: kuberaft_client::client::Client| {
         for number in 0..WRITES {
             let key = format!("key-{number}");
             client.put(key.as_bytes(), Bytes::from_static(b"value"), Condition::Always).await?;

@@ -5,12 +5,12 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use kuberaft::kv::{Record, Row};
-use kuberaft::storage::space::free_bytes;
-use kuberaft::storage::state::{SledStaging, SledState};
-use kuberaft::storage::wal::Options;
-use kuberaft::storage::{Checkpoint, DataDir, Staging, StateStore, StorageError};
-use kuberaft::types::{ClusterId, LeaseId, LogIndex, LogPosition, Revision, RowRevision, Term};
+use kuberaft_client::types::{ClusterId, LeaseId, LogIndex, LogPosition, Revision, RowRevision, Term};
+use kuberaft_core::kv::{Record, Row};
+use kuberaft_replica::storage::space::free_bytes;
+use kuberaft_replica::storage::state::{SledStaging, SledState};
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{Checkpoint, DataDir, Staging, StateStore, StorageError};
 
 use crate::harness::{Cluster, Folder, noise, report, until};
 

@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft::client::ClusterClient;
-use kuberaft::client::wire::Text;
-use kuberaft::types::{Condition, Revision};
+use kuberaft_client::client::ClusterClient;
+use kuberaft_client::client::wire::Text;
+use kuberaft_client::types::{Condition, Revision};
 use rustix::process::Signal;
 
 use crate::harness::{Cluster, Folder, Port, Process, Watch, program, runtime, succeed, until};

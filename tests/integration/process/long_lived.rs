@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use kuberaft::client::Credentials;
-use kuberaft::store::{ErrorKind, Store};
+use kuberaft_client::client::Credentials;
+use kuberaft_client::store::{ErrorKind, Store};
 
 use super::access::declare_tenants;
 use crate::harness::{Authority, Cluster, Node, PATIENCE, runtime, until};

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use kuberaft::client::{self, ClientError, Consistency, named, parse_put, put_request};
-use kuberaft::types::{Condition, IdempotencyKey};
+use kuberaft_client::client;
+use kuberaft_client::client::{ClientError, Consistency, named, parse_put, put_request};
+use kuberaft_client::types::{Condition, IdempotencyKey};
 
 use crate::harness::{Cluster, Node, PATIENCE, runtime, until};
 

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use kuberaft::client::{ClientError, Consistency, Problem, WriteOutcome};
 use kuberaft_chaos::internal::RelayMode;
+use kuberaft_client::client::{ClientError, Consistency, Problem, WriteOutcome};
 
 use crate::harness::{Relayed, until};
 

@@ -1,6 +1,6 @@
 //! Disks that fill up: what is acknowledged stays, reads continue, and everything comes back with the space.
 
-use kuberaft::client::{ClientError, Consistency};
+use kuberaft_client::client::{ClientError, Consistency};
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, Load, Node, Plan, SmallDisk, report, until};

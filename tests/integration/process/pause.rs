@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft::client::Consistency;
-use kuberaft::linearizability::CallOutcome;
+use kuberaft_client::client::Consistency;
+use kuberaft_sim::linearizability::CallOutcome;
 
 use crate::harness::{Cluster, Load, Node, Plan, is_quick, read_all, report, until};
 

@@ -4,8 +4,8 @@
 use std::fs;
 use std::ops::ControlFlow;
 
-use kuberaft::storage::wal::Options;
-use kuberaft::storage::{DataDir, Place};
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{DataDir, Place};
 use rustix::process::Signal;
 
 use crate::api_server::Fault;

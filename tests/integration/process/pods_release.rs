@@ -8,7 +8,7 @@ use std::process::Stdio;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use kuberaft::store::Store;
+use kuberaft_client::store::Store;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 

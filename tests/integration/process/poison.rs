@@ -5,10 +5,10 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use kuberaft::raft::{AppendEntries, Entry, Payload};
-use kuberaft::storage::wal::Options;
-use kuberaft::storage::{DataDir, Opened};
-use kuberaft::types::{IoId, LogIndex, LogTime};
+use kuberaft_client::types::{IoId, LogIndex, LogTime};
+use kuberaft_core::raft::{AppendEntries, Entry, Payload};
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{DataDir, Opened};
 
 use crate::harness::{Cluster, fail, succeed};
 

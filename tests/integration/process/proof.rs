@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kuberaft::raft::{Configuration, Member};
-use kuberaft::transport::{OnLost, Peers, Resolver};
-use kuberaft::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_client::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_core::raft::{Configuration, Member};
+use kuberaft_node::transport::{OnLost, Peers, Resolver};
 
 use crate::harness::{Cluster, Node, exchange, impersonate, local, peers_context, runtime, until};
 

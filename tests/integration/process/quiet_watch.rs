@@ -5,9 +5,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use futures_util::{StreamExt, stream};
-use kuberaft::etcd::etcdserverpb::watch_client::WatchClient;
-use kuberaft::etcd::etcdserverpb::watch_request::RequestUnion;
-use kuberaft::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use kuberaft_node::etcd::etcdserverpb::watch_client::WatchClient;
+use kuberaft_node::etcd::etcdserverpb::watch_request::RequestUnion;
+use kuberaft_node::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use rustix::process::Signal;
 use tonic::{Code, Streaming};
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kuberaft::client::{ClientError, Consistency, Problem};
+use kuberaft_client::client::{ClientError, Consistency, Problem};
 
 use crate::harness::{Cluster, Node, until};
 

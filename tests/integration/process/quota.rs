@@ -1,6 +1,6 @@
 //! Clients that write without end: the members' memory is bounded, and deletions make room again.
 
-use kuberaft::client::{ClientError, WriteOutcome};
+use kuberaft_client::client::{ClientError, WriteOutcome};
 
 use crate::harness::{Cluster, Node, Port, fail, is_quick, report, until};
 

@@ -8,9 +8,9 @@ use std::process::Stdio;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use kuberaft::client::Consistency;
-use kuberaft::storage::DataDir;
-use kuberaft::storage::wal::Options;
+use kuberaft_client::client::Consistency;
+use kuberaft_replica::storage::DataDir;
+use kuberaft_replica::storage::wal::Options;
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, Node, PATIENCE, Process, noise, program, succeed, until};

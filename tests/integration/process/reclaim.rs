@@ -5,7 +5,7 @@ use std::process::Command;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use kuberaft::client::{ClientError, Consistency};
+use kuberaft_client::client::{ClientError, Consistency};
 use serde_json::{Value, json};
 
 use super::snapshots::{agree, disk_bytes};

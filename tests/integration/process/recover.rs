@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, Node, copy, fail, run, succeed, until};

@@ -6,7 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 
 use crate::harness::{Cluster, Node, exchange, fail, succeed, until};
 
@@ -239,11 +239,11 @@ fn a_backup_of_each_format_is_inspected_and_restored() {
 #[test]
 #[allow(deprecated)]
 fn a_program_for_the_earlier_client_compiles_and_works() {
-    use kuberaft::api::client::{Client, ClientError, Found, Written, parse_put, put_request};
-    use kuberaft::api::cluster::{Cluster as OldCluster, MemberChange};
-    use kuberaft::api::{Consistency, Done, MembersReport, Problem, StatusReport};
-    use kuberaft::driver::Outcome;
-    use kuberaft::kv::{Condition, KeyValue};
+    use kuberaft_core::kv::{Condition, KeyValue};
+    use kuberaft_node::api::client::{Client, ClientError, Found, Written, parse_put, put_request};
+    use kuberaft_node::api::cluster::{Cluster as OldCluster, MemberChange};
+    use kuberaft_node::api::{Consistency, Done, MembersReport, Problem, StatusReport};
+    use kuberaft_node::driver::Outcome;
 
     let nodes = Cluster::start(1);
     let run = async {

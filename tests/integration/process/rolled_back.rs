@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 
 use crate::harness::{Cluster, Node, copy, succeed, until};
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 
 use crate::harness::{Authority, Cluster, Folder, Node, program, until};
 

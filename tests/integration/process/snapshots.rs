@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use kuberaft::client::StatusReport;
+use kuberaft_client::client::StatusReport;
 
 use crate::harness::{Cluster, Load, Node, Plan, is_quick, noise, now, report, until};
 

@@ -1,8 +1,8 @@
 //! What a follower serves by itself right after a write, which no heartbeat has told it of yet.
 
-use kuberaft::etcd::etcdserverpb::kv_client::KvClient;
-use kuberaft::etcd::etcdserverpb::request_op::Request::RequestRange;
-use kuberaft::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use kuberaft_node::etcd::etcdserverpb::kv_client::KvClient;
+use kuberaft_node::etcd::etcdserverpb::request_op::Request::RequestRange;
+use kuberaft_node::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 use crate::harness::{Cluster, runtime};
 

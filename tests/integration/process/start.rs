@@ -1,6 +1,6 @@
 //! The commands and endpoints that everything began with.
 
-use kuberaft::client::{get_text_request, set_text_request};
+use kuberaft_client::client::{get_text_request, set_text_request};
 
 use crate::harness::{Cluster, Node};
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Stdio;
 
-use kuberaft::client::Consistency;
+use kuberaft_client::client::Consistency;
 
 use crate::harness::{Cluster, Node, Process, copy, program, succeed, until};
 

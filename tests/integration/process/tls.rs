@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Output;
 use std::time::Duration;
 
-use kuberaft::client::WriteOutcome;
+use kuberaft_client::client::WriteOutcome;
 use rustix::process::Signal;
 
 use crate::harness::{Authority, Cluster, Folder, Node, Watch, exchange, program, report, until};
@@ -84,7 +84,7 @@ fn three_nodes_under_tls_serve_those_they_know_and_nobody_else() {
     }
     cluster.ready();
     assert_eq!(
-        cluster.nodes[1].get("k", kuberaft::client::Consistency::Linearizable).unwrap().unwrap().value,
+        cluster.nodes[1].get("k", kuberaft_client::client::Consistency::Linearizable).unwrap().unwrap().value,
         "w"
     );
 }

@@ -4,8 +4,7 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use flate2::read::GzDecoder;
-use kuberaft::client::Consistency;
-
+use kuberaft_client::client::Consistency;
 use serde_json::json;
 
 use crate::harness::{Cluster, Node, flip, succeed, until};
@@ -93,7 +92,7 @@ fn every_kind_of_read_gets_a_value_from_the_disk() {
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(stream)).map(Result::unwrap);
     let data = lines.find(|line| line.starts_with("data: {")).unwrap();
     assert_eq!(
-        serde_json::from_str::<kuberaft::client::wire::WatchEvent>(&data[6..]).unwrap().changes.len(),
+        serde_json::from_str::<kuberaft_client::client::wire::WatchEvent>(&data[6..]).unwrap().changes.len(),
         100
     );
     assert!((0..100).all(|number| data.contains(&value(number, 6000))));
