@@ -7,10 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use kuberaft_bench::bench;
-use kuberaft_bench::bench::{
-    BenchOperation, BenchProgress, BenchSettings, Protocol, WatchSettings, WatchedKeys,
-};
+use kuberaft_bench::{BenchOperation, BenchProgress, BenchSettings, Protocol, WatchSettings, WatchedKeys};
 use kuberaft_client::client::{Client, Endpoint};
 use kuberaft_client::tls::Connector;
 use kuberaft_server::config::{Size, Span};
@@ -229,7 +226,7 @@ fn confirm_compaction(settings: &BenchSettings, authorization: Option<&str>) -> 
     /// The revision of a new store, in etcd too.
     const FIRST_REVISION: i64 = 1;
     let revision = block_on(async {
-        let revision = bench::internal::store_revision(settings, authorization).await;
+        let revision = kuberaft_bench::store_revision(settings, authorization).await;
         revision.map_err(|error| CliError::Failed(error.to_string()))
     })?;
     if revision <= FIRST_REVISION {
@@ -272,9 +269,9 @@ pub(super) fn run(args: &Args) -> Result<(), CliError> {
         confirm_compaction(&settings, authorization)?;
     }
     let report = if args.kubernetes {
-        bench::run_kubernetes(&settings, authorization, show)
+        kuberaft_bench::run_kubernetes(&settings, authorization, show)
     } else {
-        bench::internal::run_with_values(&settings, &values.unwrap_or_default(), authorization, &mut show)
+        kuberaft_bench::run(&settings, &values.unwrap_or_default(), authorization, &mut show)
     };
     if is_shown {
         note_part!("\r{:60}\r", "");

@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal, stdout};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-pub(super) use kuberaft_archiver::internal::open_input as open;
-use kuberaft_archiver::internal::{FileTarget, TargetWriter, is_standard_output};
+pub(super) use kuberaft_archiver::open_input as open;
+use kuberaft_archiver::{FileTarget, TargetWriter, is_standard_output};
 
 use super::CliError;
 

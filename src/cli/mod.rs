@@ -82,7 +82,7 @@ use std::io;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use kuberaft_archiver::internal::{ReadError, SaveError, StoreError};
+use kuberaft_archiver::{ReadError, SaveError, StoreError};
 use kuberaft_backup::internal::RestoreError;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_server::config::Flags;

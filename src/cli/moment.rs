@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use kuberaft_archiver::internal::wall_time;
+use kuberaft_archiver::wall_time;
 use kuberaft_backup::internal::{RestoreGoal, RestorePoint, parse_rfc3339};
 use kuberaft_client::client::ClientError;
 use kuberaft_client::client::wire::{KeyEntry, Text};

@@ -1,6 +1,6 @@
 //! The results that a script can tell apart with `--detailed-exit-codes`.
 
-use kuberaft_archiver::internal::SnapshotRefusal;
+use kuberaft_archiver::SnapshotRefusal;
 use kuberaft_client::client::ClientError;
 
 /// Each value is the exit code.

@@ -12,12 +12,11 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Response, header};
 use hyper_util::rt::TokioIo;
+use kuberaft_backup::internal::ArchiverEvent;
+use kuberaft_core::kv::internal::WallTime;
 use kuberaft_types::internal::Backoff;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
-
-use crate::backup::ArchiverEvent;
-use crate::kv::internal::WallTime;
 
 /// A scrape that takes longer is dropped.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,22 +5,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
+use kuberaft_backup::internal::{ArchiveSchedule, Archiver, ArchiverEvent, Keyring, RestorableWindow};
+use kuberaft_client::client::Endpoint;
+use kuberaft_client::types::{ClusterId, LogIndex};
 use kuberaft_core::internal::ArchiveId;
+use kuberaft_core::kv::internal::CLOCK_TOLERANCE;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::archive_metrics::ArchiveMetrics;
-use crate::backup::{ArchiveSchedule, Archiver, ArchiverEvent, Keyring, RestorableWindow};
-use crate::client::Endpoint;
 use crate::connection::{ClusterAccess, Reconnect};
 use crate::error::{ArchiveRunError, MemberError};
-use crate::kv::internal::CLOCK_TOLERANCE;
 use crate::members::Members;
 use crate::observer::{ArchiveNotice, ArchiveObserver};
 use crate::runtime::SystemClock;
 use crate::shelf::Shelf;
 use crate::store::ShelfStore;
-use crate::types::{ClusterId, LogIndex};
 
 /// The least time between two progress reports, however short the interval is.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);

@@ -7,15 +7,16 @@ use std::error::Error;
 use std::ffi::OsString;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Read};
-use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::thread;
 use std::time::Duration;
+use std::{iter, thread};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt};
+use kuberaft_backup::internal::StoredFile;
+use kuberaft_client::tls::use_ring;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -27,12 +28,10 @@ use object_store::{
 use reqwest::Url;
 
 use crate::aws_profile::{has_credentials, profile_settings};
-use crate::backup::StoredFile;
 use crate::error::StoreError;
 use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress};
 use crate::runtime::block_on;
 use crate::slow_uploads::SlowUploads;
-use crate::tls::use_ring;
 
 /// A part of an upload. S3 allows 10,000 of them, at least 5 MiB each.
 const PART_BYTES: usize = 8 << 20;

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::{Request, header};
+use kuberaft_client::client::internal::connect_to_responsive;
+use kuberaft_client::client::{Client, ClientError, Credentials, Endpoint};
+use kuberaft_client::tls::Connector;
 use tokio::time::timeout;
-
-use crate::client::internal::connect_to_responsive;
-use crate::client::{Client, ClientError, Credentials, Endpoint};
-use crate::tls::Connector;
 
 /// Returns the access with the certificates and credentials that their files hold now. The archiver calls it for each
 /// connection, because it runs for longer than they are valid.

@@ -7,11 +7,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::backup::{PointError, RestoreError, StopError, StoreFailure};
+use kuberaft_backup::internal::{PointError, RestoreError, StopError, StoreFailure};
+use kuberaft_client::client::{ClientError, Endpoint};
+use kuberaft_replica::replica::archive::ArchiveError;
+use kuberaft_replica::replica::snapshot::file::FileError;
+
 use crate::bucket::reason;
-use crate::client::{ClientError, Endpoint};
-use crate::replica::archive::ArchiveError;
-use crate::replica::snapshot::file::FileError;
 
 /// Why a file, a directory or an object store cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -178,7 +178,7 @@ impl Partial {
         if self.unflushed_bytes >= CACHED_BYTES_MAX {
             self.unflushed_bytes = 0;
             self.file.sync_data().map_err(|error| StoreError::file("flush", &self.path, error))?;
-            crate::storage::files::File::forget_cached(&self.file);
+            kuberaft_replica::storage::files::File::forget_cached(&self.file);
         }
         Ok(())
     }
@@ -227,7 +227,7 @@ impl Read for ReadOnce {
         self.read_bytes += count as u64;
         if self.read_bytes - self.evicted_bytes >= CACHED_BYTES_MAX as u64 {
             self.evicted_bytes = self.read_bytes;
-            crate::storage::files::File::forget_cached_before(&self.file, self.read_bytes);
+            kuberaft_replica::storage::files::File::forget_cached_before(&self.file, self.read_bytes);
         }
         Ok(count)
     }

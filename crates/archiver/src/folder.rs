@@ -5,10 +5,11 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::backup::StoredFile;
+use kuberaft_backup::internal::StoredFile;
+use kuberaft_replica::storage::space;
+
 use crate::error::StoreError;
 use crate::file::{self, Partial};
-use crate::storage::space;
 
 /// What a backup is called while it is written, before it is known when it was taken.
 const UNNAMED: &str = "kuberaft.snapshot";
@@ -111,8 +112,9 @@ fn stored_file(path: &Path, metadata: &Metadata) -> StoredFile {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_backup::internal::Backup;
+
     use super::*;
-    use crate::backup::Backup;
 
     const BACKUP: &str = "kuberaft-00000000000000aa-20260101T120000Z.snapshot";
 

@@ -21,26 +21,16 @@ mod sink;
 mod slow_uploads;
 mod source;
 mod store;
-
-/// For the other crates of the workspace. Not part of the API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::archive_metrics::ArchiveMetrics;
-    pub use crate::archiver::{ArchiverSettings, run_archiver};
-    pub use crate::connection::{ClusterAccess, Reconnect};
-    pub use crate::error::{ArchiveRunError, ReadError, SaveError, SnapshotRefusal, StoreError};
-    pub use crate::file::{FileTarget, TargetWriter, is_standard_output, open_input};
-    pub use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
-    pub use crate::point::{Restorable, StoredState};
-    pub use crate::runtime::wall_time;
-    pub use crate::save::{Saved, confirm, download, finish, prune};
-    pub use crate::shelf::{Shelf, resolve};
-    pub use crate::sink::SnapshotSink;
-    pub use crate::source::{BytesRead, open_either};
-    pub use crate::store::ShelfStore;
-}
-
-use kuberaft_backup::internal as backup;
-use kuberaft_client::{client, tls, types};
-use kuberaft_core::kv;
-use kuberaft_replica::{replica, storage};
+pub use crate::archive_metrics::ArchiveMetrics;
+pub use crate::archiver::{ArchiverSettings, run_archiver};
+pub use crate::connection::{ClusterAccess, Reconnect};
+pub use crate::error::{ArchiveRunError, ReadError, SaveError, SnapshotRefusal, StoreError};
+pub use crate::file::{FileTarget, TargetWriter, is_standard_output, open_input};
+pub use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
+pub use crate::point::{Restorable, StoredState};
+pub use crate::runtime::wall_time;
+pub use crate::save::{Saved, confirm, download, finish, prune};
+pub use crate::shelf::{Shelf, resolve};
+pub use crate::sink::SnapshotSink;
+pub use crate::source::{BytesRead, open_either};
+pub use crate::store::ShelfStore;

@@ -9,21 +9,21 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use kuberaft_backup::internal::{
+    ArchiveSource, FailureCause, LogEnd, MemberPages, MemberRequest, StoreFull, parse_rfc3339,
+};
+use kuberaft_client::client::Endpoint;
+use kuberaft_client::types::LogIndex;
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_replica::replica::archive::{ArchivePage, PageHead};
+use kuberaft_replica::replica::snapshot::file::About;
 use tokio::time::timeout;
 
 use crate::archiver::ArchiverSettings;
-use crate::backup::{
-    ArchiveSource, FailureCause, LogEnd, MemberPages, MemberRequest, StoreFull, parse_rfc3339,
-};
-use crate::client::Endpoint;
 use crate::error::{MemberError, SaveError, StoreError, StreamError};
-use crate::kv::internal::WallTime;
-use crate::replica::archive::{ArchivePage, PageHead};
-use crate::replica::snapshot::file::About;
 use crate::runtime::{block_on, on_thread};
 use crate::save::{download, finish};
 use crate::sink::SnapshotSink;
-use crate::types::LogIndex;
 
 /// A member sends a page several times a second, if only an empty one.
 const SILENCE: Duration = Duration::from_secs(3);
@@ -91,7 +91,8 @@ async fn save(settings: &ArchiverSettings, member: usize) -> Result<About, Membe
     access.endpoints.sort_by_key(|endpoint| *endpoint != settings.endpoints[member]);
     let mut sink = SnapshotSink::on(shelf)?;
     if let Err(error) =
-        download(&access, crate::client::Consistency::Linearizable, &mut sink, keyring, &**observer).await
+        download(&access, kuberaft_client::client::Consistency::Linearizable, &mut sink, keyring, &**observer)
+            .await
     {
         sink.abort(&**observer).await;
         return Err(error.into());

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backup::{ArchiverEvent, EtcdSnapshot, RestoreNotice};
-use crate::client::Endpoint;
-use crate::kv::internal::WallTime;
-use crate::replica::snapshot::file::About;
-use crate::types::Revision;
+use kuberaft_backup::internal::{ArchiverEvent, EtcdSnapshot, RestoreNotice};
+use kuberaft_client::client::Endpoint;
+use kuberaft_client::types::Revision;
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_replica::replica::snapshot::file::About;
 
 /// Receives progress and notices, from any thread.
 pub trait ArchiveObserver: Send + Sync {

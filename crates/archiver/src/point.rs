@@ -4,16 +4,16 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-
-use crate::backup::{
+use kuberaft_backup::internal::{
     FoundState, Keyring, PointError, ReplayedState, RestoreContext, RestoreError, RestoreNotice, RestorePoint,
 };
+use kuberaft_core::kv::internal::{WallTime, time_of_revision};
+use kuberaft_core::kv::{Row, View};
+use kuberaft_replica::replica::archive::{Replay, ReplayGoal};
+use kuberaft_replica::replica::internal::PageReplay;
+
 use crate::error::ReadError;
-use crate::kv::internal::{WallTime, time_of_revision};
-use crate::kv::{Row, View};
 use crate::observer::{ArchiveNotice, ArchiveObserver};
-use crate::replica::archive::{Replay, ReplayGoal};
-use crate::replica::internal::PageReplay;
 use crate::runtime::wall_time;
 use crate::shelf::{Shelf, place_of};
 use crate::source;

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use kuberaft_backup::internal::ArchiveClock;
+use kuberaft_core::kv::internal::WallTime;
 use tokio::sync::oneshot;
 
-use crate::backup::ArchiveClock;
 use crate::error::StoreError;
-use crate::kv::internal::WallTime;
 
 /// Reads the time of day.
 #[must_use]

@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use http_body_util::BodyExt;
-
-use crate::backup::{
+use kuberaft_backup::internal::{
     ArchiveStore, Backup, Keyring, Retention, Sealer, archive_bases, backups_in, verify_chunks,
 };
-use crate::client::internal::snapshot_within;
-use crate::client::{ClientError, Consistency, Endpoint};
+use kuberaft_client::client::internal::snapshot_within;
+use kuberaft_client::client::{ClientError, Consistency, Endpoint};
+use kuberaft_replica::replica::snapshot::file::{About, FileError, Totals};
+
 use crate::connection::ClusterAccess;
 use crate::error::{SaveError, SnapshotRefusal, StoreError};
 use crate::file::{FileTarget, Partial};
 use crate::observer::{ArchiveNotice, ArchiveObserver, TransferKind};
-use crate::replica::snapshot::file::{About, FileError, Totals};
 use crate::runtime::wall_time;
 use crate::shelf::Shelf;
 use crate::sink::SnapshotSink;

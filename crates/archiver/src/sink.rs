@@ -5,13 +5,14 @@ use std::io::{BufReader, PipeWriter, Write, pipe};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
-use crate::backup::{Backup, describe, verify_chunks};
+use kuberaft_backup::internal::{Backup, describe, verify_chunks};
+use kuberaft_replica::replica::snapshot::file::{About, FileError, Totals};
+
 use crate::bucket::{Bucket, Upload};
 use crate::error::{SaveError, StoreError};
 use crate::file::{FileTarget, Partial, open_special};
 use crate::folder;
 use crate::observer::ArchiveObserver;
-use crate::replica::snapshot::file::{About, FileError, Totals};
 use crate::shelf::Shelf;
 
 /// The head of a snapshot, which has its time and cluster, is shorter: it lists the members.

@@ -56,7 +56,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_read_timeout_ends_a_silent_small_request_and_not_a_slow_upload() {
-        crate::tls::use_ring();
+        kuberaft_client::tls::use_ring();
         let (limit, body_bytes) = (Duration::from_millis(20), 1 << 20);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());

@@ -6,15 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kuberaft_backup::internal::{EtcdSnapshot, EtcdTrust, Keyring, RestoreError, describe};
+use kuberaft_replica::replica::snapshot::file::{About, FileError};
 use tempfile::NamedTempFile;
 
-use crate::backup::{EtcdSnapshot, Keyring, RestoreError, describe};
 use crate::bucket::Bucket;
 use crate::error::ReadError;
 use crate::file::open_input;
 use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress, TransferKind};
-use crate::replica::snapshot::file::{About, FileError};
-use kuberaft_backup::internal::EtcdTrust;
 
 /// Bytes of plaintext that were read.
 #[derive(Clone, Default)]

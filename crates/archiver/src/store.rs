@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
-
-use crate::backup::{
+use kuberaft_backup::internal::{
     ArchiveStore, Keyring, RestoreError, StoreFailure, StoreFailureKind, StoreRequest, StoredFile,
     UnsealError, describe, verify_chunks,
 };
+use kuberaft_replica::replica::archive::{Replay, ReplayGoal};
+use kuberaft_replica::replica::snapshot::file::{About, FileError};
+
 use crate::bucket::OpenBucket;
 use crate::error::{ReadError, StoreError};
 use crate::observer::ArchiveObserver;
-use crate::replica::archive::{Replay, ReplayGoal};
-use crate::replica::snapshot::file::{About, FileError};
 use crate::runtime::on_thread;
 use crate::shelf::Shelf;
 use crate::sink::HEAD_BYTES_MAX;

@@ -5,7 +5,7 @@ mod strike;
 mod watch;
 
 use clap::{Args, Subcommand};
-use kuberaft_chaos::internal::{FindError, PrepareError};
+use kuberaft_chaos::{FindError, PrepareError};
 
 use super::CliError;
 

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
-use kuberaft_chaos::chaos::{FinalReport, RoundReport};
-use kuberaft_chaos::internal::{Fault, GuaranteeReport, RoundRow};
+use kuberaft_chaos::{Fault, FinalReport, GuaranteeReport, RoundReport, RoundRow};
 use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 
@@ -220,7 +219,7 @@ fn aligned(headings: &[&str], rows: &[Vec<String>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_chaos::internal::{DEV_KINDS as KINDS, JudgedRound, Verdict, parse_fault as parse};
+    use kuberaft_chaos::{DEV_KINDS as KINDS, JudgedRound, Verdict, parse_fault as parse};
 
     use super::*;
 

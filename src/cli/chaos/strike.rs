@@ -6,11 +6,10 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, ValueEnum};
-use kuberaft_chaos::chaos::LoadSettings;
-use kuberaft_chaos::internal::{
+use kuberaft_chaos::{
     CustomFault, DEV_DEFAULT, DEV_KINDS, DataFolder, DevCluster, Fault, FaultPlan, FaultTarget, KUBE_DEFAULT,
-    KUBE_KINDS, KubeCluster, NODES_DEFAULT, NODES_MAX, Rounds, StrikeKind, StrikeOutcome, StrikeProgress,
-    Via, is_whom, parse_fault,
+    KUBE_KINDS, KubeCluster, LoadSettings, NODES_DEFAULT, NODES_MAX, Rounds, StrikeKind, StrikeOutcome,
+    StrikeProgress, Via, is_whom, parse_fault,
 };
 use kuberaft_server::config::Span;
 use kuberaft_server::internal as server;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clap::Args;
-use kuberaft_chaos::chaos::{FinalReport, Load, LoadSettings, Names, PodNames, Reach};
-use kuberaft_chaos::internal::{
-    Control, JudgedRun, UnderTls, WatchProgress, authenticated, misunderstanding, rounds_table, serve_control,
+use kuberaft_chaos::{
+    Control, FinalReport, JudgedRun, Load, LoadSettings, Names, PodNames, Reach, UnderTls, WatchProgress,
+    authenticated, misunderstanding, rounds_table, serve_control,
 };
 use kuberaft_client::types::Address;
 use kuberaft_server::config::Span;

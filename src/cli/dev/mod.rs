@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kuberaft_chaos::internal::{
-    self as local, ControlledCluster, Folder, LocalError, LocalNode, NODES_MAX, NodeProcess, STOP_TIMEOUT,
-    ask_status, secret_flags,
+use kuberaft_chaos::{
+    ControlledCluster, Folder, LocalError, LocalNode, NODES_MAX, NodeProcess, STOP_TIMEOUT, ask_status,
+    secret_flags,
 };
 use tokio::time::{Instant, sleep};
 
@@ -82,13 +82,13 @@ pub(super) fn run(args: &Dev) -> Result<(), CliError> {
     kuberaft_replica::storage::refuse_foreign(&args.data_dir)?;
     let folder = Folder::open(&args.data_dir)?;
     let count = if args.fresh {
-        args.nodes.unwrap_or(local::NODES_DEFAULT)
+        args.nodes.unwrap_or(kuberaft_chaos::NODES_DEFAULT)
     } else {
         folder.node_count(args.nodes)?
     };
-    let nodes = local::nodes(&args.data_dir, count, args.base_port)?;
+    let nodes = kuberaft_chaos::nodes(&args.data_dir, count, args.base_port)?;
     if !args.scripted {
-        local::check_ports(&nodes)?;
+        kuberaft_chaos::check_ports(&nodes)?;
     }
     // Behind all that can be refused.
     if args.fresh {
@@ -138,7 +138,7 @@ fn awaited(lacking: &[(&String, String)], waited: Duration) -> String {
 
 impl LocalCluster {
     fn start(nodes: Vec<LocalNode>, extra: &[OsString]) -> Result<Self, CliError> {
-        let members = local::initial_cluster(&nodes);
+        let members = kuberaft_chaos::initial_cluster(&nodes);
         let start = |node: LocalNode| {
             let name = node.name.clone();
             NodeProcess::start(node, &members, extra)
@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     fn the_default_ports_are_the_clients_default_endpoints() {
-        let nodes = local::nodes(std::path::Path::new("dir"), 3, BASE_PORT).unwrap();
+        let nodes = kuberaft_chaos::nodes(std::path::Path::new("dir"), 3, BASE_PORT).unwrap();
         let clients: Vec<_> = nodes.into_iter().map(|node| node.client).collect();
         assert_eq!(clients.join(","), crate::cli::endpoints::DEFAULT);
     }

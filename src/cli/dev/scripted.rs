@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use std::thread;
 use std::time::Duration;
 
-use kuberaft_chaos::internal::{ControlError, ControlledCluster, ControlledNode, RelayMode, RelaySpeed};
+use kuberaft_chaos::{ControlError, ControlledCluster, ControlledNode, RelayMode, RelaySpeed};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 

@@ -11,15 +11,15 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use archive::Archive;
 use clap::Args;
 use flate2::read::MultiGzDecoder;
-use kuberaft_archiver::internal::is_standard_output;
+use kuberaft_archiver::is_standard_output;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};
 use super::file::{Destination, FileWriter, failed};
 use super::output::stamp;
 use super::{CliError, forwarding, print};
-use archive::Archive;
 
 /// The newest part of each log file.
 const LOG_BYTES_MAX: u64 = 8 << 20;

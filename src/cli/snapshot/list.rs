@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use kuberaft_archiver::internal::{Shelf, ShelfStore};
+use kuberaft_archiver::{Shelf, ShelfStore};
 use kuberaft_backup::internal::{Inventory, ListedBackup, LogReach, inventory};
 use kuberaft_client::types::Revision;
 use kuberaft_replica::replica::snapshot::file::About;

@@ -5,9 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::{HumanBytes, ProgressBar};
-use kuberaft_archiver::internal::{
-    ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind,
-};
+use kuberaft_archiver::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
 use kuberaft_backup::internal::{ArchiverEvent, Backup, RestoreNotice, rfc3339};
 use kuberaft_client::types::Revision;
 use kuberaft_node::service::ServiceSettings;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use kuberaft_archiver::internal::{ReadError, StoredState};
+use kuberaft_archiver::{ReadError, StoredState};
 use kuberaft_backup::internal::{Keyring, RestoreGoal, RestorePoint};
 use kuberaft_client::types::ClusterId;
 

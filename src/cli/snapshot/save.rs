@@ -4,7 +4,7 @@ use std::io::stdout;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kuberaft_archiver::internal::{ClusterAccess, Shelf, SnapshotSink, confirm, download, finish, prune};
+use kuberaft_archiver::{ClusterAccess, Shelf, SnapshotSink, confirm, download, finish, prune};
 use kuberaft_backup::internal::Retention;
 use kuberaft_client::client::Consistency;
 use kuberaft_server::config::Span;

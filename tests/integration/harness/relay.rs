@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use kuberaft_chaos::internal::{Relay, RelayMode, RelaySpeed};
+use kuberaft_chaos::{Relay, RelayMode, RelaySpeed};
 use tokio::runtime::{Builder, Runtime};
 
 use super::Cluster;

@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use kuberaft_chaos::internal::RelaySpeed;
+use kuberaft_chaos::RelaySpeed;
 use serde_json::Value;
 
 use super::snapshots::agree;

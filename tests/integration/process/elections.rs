@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::time::Duration;
 
-use kuberaft_chaos::internal::RelayMode;
+use kuberaft_chaos::RelayMode;
 use rustix::process::Signal;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use kuberaft_chaos::internal::RelayMode;
+use kuberaft_chaos::RelayMode;
 use kuberaft_client::client::{ClientError, Consistency, Problem, WriteOutcome};
 
 use crate::harness::{Relayed, until};

@@ -4,10 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::chaos::Reach;
-use crate::client::{Client, Credentials};
-use crate::store::Store;
-use crate::store::internal::{Dial, Dialing, dialing};
+use kuberaft_client::client::{Client, Credentials};
+use kuberaft_client::store::Store;
+use kuberaft_client::store::internal::{Dial, Dialing, dialing};
+
+use crate::Reach;
 
 pub(crate) struct AppClient {
     pub(super) store: Store,

@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
+use kuberaft_client::store::{Session, Store};
 use tokio::time::{Instant, timeout};
 
 use super::Guarantee::Leases;
 use super::{App, TTL};
-use crate::store::{Session, Store};
 
 /// Registers a key, as a service does. The `witness` may still reach the cluster when the service does not.
 pub(super) async fn register(mut app: App, witness: Store) {

@@ -7,13 +7,13 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http_body_util::Full;
 use hyper::Request;
+use kuberaft_client::store::{Entry, ErrorKind, LockGuard, Session, Txn, exists, get, put};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::Guarantee::Locks;
 use super::oracle::locked;
 use super::{App, TTL};
-use crate::store::{Entry, ErrorKind, LockGuard, Session, Txn, exists, get, put};
 
 /// A client that was told that it has the lock.
 pub(super) enum Holder {

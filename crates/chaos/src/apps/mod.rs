@@ -14,6 +14,8 @@ mod watches;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_client::store::{Error, Session, Store};
+use kuberaft_core::random::Random;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -22,8 +24,6 @@ pub(crate) use self::access::real_clients;
 use self::access::{AppClient, NewClient};
 pub use self::oracle::GuaranteeReport;
 use self::oracle::{Guarantee, Oracle};
-use crate::random::Random;
-use crate::store::{Error, Session, Store};
 
 /// The shortest that the manual recommends.
 const TTL: Duration = Duration::from_secs(10);

@@ -1,9 +1,10 @@
 //! Transactions that read what they replace, so that a retry with other reads, or a second application, shows.
 
+use kuberaft_client::store::{ErrorKind, TxnResponse, get, put};
+
 use super::App;
 use super::Guarantee::Retries;
 use super::oracle::FAILOVER_MAX;
-use crate::store::{ErrorKind, TxnResponse, get, put};
 
 pub(super) async fn swap(mut app: App) {
     let (slot, mut tally) = (app.key("slot"), app.key(format!("tallies/{}", app.number)));

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kuberaft_client::store::{Entry, ErrorKind, Status, put};
+use kuberaft_types::types::Revision;
 use tokio::time::{Instant, timeout};
 
 use super::App;
 use super::Guarantee::{Retries, Watches};
 use super::oracle::{FAILOVER_MAX, FINAL_PATIENCE, locked};
-use crate::store::{Entry, ErrorKind, Status, put};
-use crate::types::Revision;
 
 /// When each write was acknowledged.
 pub(super) type Writes = Mutex<BTreeMap<Revision, Instant>>;

@@ -6,12 +6,12 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use kuberaft_client::client::{Client, StatusReport};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::plan::LocalNode;
-use crate::client::{Client, StatusReport};
 
 /// How much of a dead node's log is shown, in bytes and lines.
 const TAIL_BYTES: u64 = 8 << 10;

@@ -13,7 +13,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{LocalNode, NODES_MAX, NodeProcess, ask_status, reserve_port};
-use crate::chaos::relays::{Relay, RelayMode, RelaySpeed};
+use crate::relays::{Relay, RelayMode, RelaySpeed};
 
 /// How long nodes may take to become ready or to stop. It is generous because tests share their machine.
 const PATIENCE: Duration = Duration::from_mins(2);

@@ -57,8 +57,9 @@ fn make(path: &Path) -> io::Result<()> {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use kuberaft_client::tls::PeerSecrets;
+
     use super::*;
-    use crate::tls::PeerSecrets;
 
     #[test]
     fn a_cluster_gets_a_secret_of_its_own_once() {

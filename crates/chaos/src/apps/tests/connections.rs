@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use kuberaft_client::store::internal::{Dial, Dialing};
 use tokio::io::{copy_bidirectional, duplex};
 use tokio::time::sleep;
 
 use super::world::{ClientSetup, Health, World};
 use crate::apps::access::AppClient;
-use crate::store::internal::{Dial, Dialing};
 
 struct Balancer {
     members: Arc<dyn Dial>,

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_client::store::internal::ClientBug;
+use kuberaft_client::store::{ErrorKind, Store};
 use tokio::time::{sleep, timeout};
 
 use super::world::{Bug, Faults, Health, World};
-use crate::store::internal::ClientBug;
-use crate::store::{ErrorKind, Store};
 
 /// Returns the result of a put whose response is lost, and how often it was applied.
 async fn put_across_a_flood(bug: Option<Bug>) -> (Result<(), ErrorKind>, u64) {

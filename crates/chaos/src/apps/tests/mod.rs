@@ -12,12 +12,12 @@ mod world;
 use std::fmt::Write;
 use std::time::Duration;
 
+use kuberaft_core::random::Random;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::world::{Bug, ClientSetup, Faults, Health, World};
 use super::Apps;
 use super::oracle::locked;
-use crate::random::Random;
 
 const RUN_TIME: Duration = Duration::from_secs(70);
 const PACE: Duration = Duration::from_millis(1_200);

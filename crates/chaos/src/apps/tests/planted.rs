@@ -1,8 +1,9 @@
 //! Shows that the checks can fail.
 
+use kuberaft_client::store::internal::ClientBug;
+
 use super::run;
 use super::world::Bug;
-use crate::store::internal::ClientBug;
 
 #[test]
 #[ignore = "the suite `apps` runs it"]

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use kuberaft_client::store::internal::{Dial, Dialing};
+use kuberaft_client::store::{RangeRequest, Store, put};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, duplex, split};
 
 use super::world::World;
 use crate::apps::access::AppClient;
-use crate::store::internal::{Dial, Dialing};
-use crate::store::{RangeRequest, Store, put};
 
 /// Misspells the parameters that members of 0.1.3 do not know, so that these members refuse them in the same way.
 struct OlderMembers(Arc<dyn Dial>);

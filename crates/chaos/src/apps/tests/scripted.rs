@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::Request;
+use kuberaft_client::client::Client;
+use kuberaft_client::store::{ErrorKind, Session, Store, delete, get, get_prefix, missing, put};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::world::{Faults, Health, World};
 use crate::apps::TTL;
-use crate::client::Client;
-use crate::store::{ErrorKind, Session, Store, delete, get, get_prefix, missing, put};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -168,13 +168,13 @@ async fn what_lives_long_outlasts_an_outage_and_says_so() {
         assert_eq!(timeout(TTL, guard.lost()).await.unwrap().kind(), ErrorKind::LeaseLost);
         drop(guard);
         sleep(5 * TTL).await;
-        assert!(!statuses.iter().any(crate::store::Status::is_connected));
+        assert!(!statuses.iter().any(kuberaft_client::store::Status::is_connected));
         world.set(Faults::default());
         let guard = timeout(2 * TTL, waiting).await.unwrap().unwrap().unwrap();
         observer.changed().await.unwrap();
         assert_eq!(observer.leader().unwrap().value, "two");
         sleep(TTL).await;
-        assert!(guard.is_held() && statuses.iter().all(crate::store::Status::is_connected));
+        assert!(guard.is_held() && statuses.iter().all(kuberaft_client::store::Status::is_connected));
     }
 }
 

@@ -4,9 +4,11 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kuberaft_client::store::internal::{ClientBug, Dial, Dialing, with_bug};
 use kuberaft_client::tls::Connector;
 use kuberaft_client::tls::internal::reading_once;
 use kuberaft_core::internal::MemberState;
+use kuberaft_core::random::Random;
 use kuberaft_node::api::http::internal::MemoryPort;
 use kuberaft_node::driver::internal::MemoryCluster;
 use kuberaft_node::service::internal::{
@@ -23,8 +25,6 @@ use tokio_rustls::TlsAcceptor;
 use super::certificates::{Certificates, MEMBER_NAME};
 use crate::apps::access::AppClient;
 use crate::apps::oracle::locked;
-use crate::random::Random;
-use crate::store::internal::{ClientBug, Dial, Dialing, with_bug};
 
 const TICK: Duration = Duration::from_millis(20);
 
