@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
-use kuberaft_server::internal::expand_home_in_paths;
+use kuberaft_server::config::expand_home_in_paths;
 
 use super::{Cli, CliCommand, CliError, context, etcd, help, hints, ui, variables};
 

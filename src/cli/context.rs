@@ -148,11 +148,7 @@ impl ContextFile {
         let text =
             input::text(&bytes).map_err(|error| CliError::Usage(format!("{} {error}", path.display())))?;
         let file: Self = toml::from_str(&text).map_err(|error| {
-            CliError::Usage(format!(
-                "{}: {}",
-                path.display(),
-                kuberaft_server::internal::explain_toml(&error)
-            ))
+            CliError::Usage(format!("{}: {}", path.display(), kuberaft_server::config::explain_toml(&error)))
         })?;
         Ok(Self { text: String::from(&*text), ..file })
     }

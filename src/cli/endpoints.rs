@@ -8,7 +8,7 @@ use kuberaft_client::client::{Credentials, Endpoint};
 use kuberaft_client::tls::internal::connector_with;
 use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
 use kuberaft_client::types::Address;
-use kuberaft_server::internal::AdministratorAccess;
+use kuberaft_server::k8s::AdministratorAccess;
 
 use super::CliError;
 use super::credentials::CredentialFlags;

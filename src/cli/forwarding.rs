@@ -6,8 +6,7 @@ use std::thread;
 
 use kuberaft_client::client::Endpoint;
 use kuberaft_client::types::Address;
-use kuberaft_server::internal::AdministratorAccess;
-use kuberaft_server::k8s::{Admin, Finding, KubeError, ObservedStatefulSet};
+use kuberaft_server::k8s::{Admin, AdministratorAccess, Finding, KubeError, ObservedStatefulSet};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;

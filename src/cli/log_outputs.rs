@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 
-use kuberaft_server::internal::EtcdExtras;
+use kuberaft_server::config::EtcdExtras;
 
 use super::CliError;
 

@@ -85,10 +85,9 @@ use clap::{CommandFactory, Parser, Subcommand};
 use kuberaft_archiver::{ReadError, SaveError, StoreError};
 use kuberaft_backup::internal::RestoreError;
 use kuberaft_replica::storage::StorageError;
-use kuberaft_server::config::Flags;
-use kuberaft_server::internal::SettingError;
-use kuberaft_server::recovery::RefoundError;
-use kuberaft_server::server::ServerError;
+use kuberaft_server::config::{Flags, SettingError};
+use kuberaft_server::lifecycle::ServerError;
+use kuberaft_server::recovery::RecoveryError;
 use outcome::Outcome;
 
 /// A strongly consistent key-value store, replicated with Raft
@@ -264,7 +263,7 @@ enum CliError {
     Setting(#[from] SettingError),
     /// A cluster could not be made of what there is.
     #[error(transparent)]
-    Refound(#[from] RefoundError),
+    Refound(#[from] RecoveryError),
     /// A file or an object store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -335,7 +334,7 @@ pub fn main(own_arena: Option<fn()>) -> ExitCode {
     if watchdog::is_this_process() {
         return watchdog::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
-    kuberaft_server::internal::hold_early_signals();
+    kuberaft_server::lifecycle::hold_early_signals();
     let cli = arguments::parse();
     let is_detailed = cli.as_ref().is_ok_and(|cli| cli.detailed_exit_codes);
     match cli.and_then(|cli| dispatch(cli.command, own_arena)) {
@@ -585,7 +584,7 @@ mod tests {
         assert_eq!(CliError::Refused(String::new()).exit_code(), 5);
         assert_eq!(CliError::from(StorageError::Damaged(damage)).exit_code(), 3);
         assert_eq!(CliError::from(StorageError::Poisoned).exit_code(), 4);
-        assert_eq!(CliError::from(RefoundError::from(StorageError::Poisoned)).exit_code(), 4);
+        assert_eq!(CliError::from(RecoveryError::from(StorageError::Poisoned)).exit_code(), 4);
         assert_eq!(CliError::from(ServerError::from(StorageError::Poisoned)).exit_code(), 4);
         assert_eq!(CliError::Reported(5).exit_code(), 5);
         assert_eq!(CliError::Output(io::ErrorKind::BrokenPipe.into()).exit_code(), 1);

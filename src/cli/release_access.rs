@@ -6,8 +6,9 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::SystemTime;
 
-use kuberaft_server::internal::{AdministratorAccess, ReleaseSecrets, Setting};
-use kuberaft_server::k8s::Admin;
+use kuberaft_server::config::Setting;
+use kuberaft_server::k8s::{Admin, AdministratorAccess};
+use kuberaft_server::release_secrets::ReleaseSecrets;
 
 /// The member's pod in which this command runs.
 pub(super) struct MemberPod {

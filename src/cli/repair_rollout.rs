@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
+use kuberaft_core::internal::{RepairStep, RolloutRepair};
 use kuberaft_server::config::Span;
-use kuberaft_server::internal::{Release, RepairStep, RolloutRepair, repair_rollout};
+use kuberaft_server::k8s::{Release, repair_rollout};
 use tokio::time::{Instant, sleep};
 
 use super::CliError;

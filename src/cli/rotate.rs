@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, Subcommand};
 use kuberaft_core::kv::access::ROTATION_LEVEL;
 use kuberaft_server::config::Span;
-use kuberaft_server::internal::{Release, ReleaseSecrets, SecretsError};
-use kuberaft_server::k8s::{AppliedAccess, KubeError, LatchMap};
+use kuberaft_server::k8s::{AppliedAccess, KubeError, LatchMap, Release};
+use kuberaft_server::release_secrets::{ReleaseSecrets, SecretsError};
 use tokio::time::{Instant, sleep};
 
 use super::client::{ClientFlags, block_on, unless_interrupted};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::CommandFactory;
 use kuberaft_node::logging;
 use kuberaft_node::logging::Lines;
-use kuberaft_server::config::{Flags, LogFormat, LogSettings};
-use kuberaft_server::internal::{NodeSettings, Program, Setting, load_settings, run_node};
+use kuberaft_server::config::{Flags, LogFormat, LogSettings, NodeSettings, Setting, load_settings};
+use kuberaft_server::lifecycle::{Program, run_node};
 use rustix::process::{Pid, getppid};
 use tracing_subscriber::EnvFilter;
 

@@ -34,7 +34,7 @@ fn marked(text: &str, mark: char) -> impl Iterator<Item = String> + '_ {
 
 fn published(root: &Path) -> BTreeSet<String> {
     let mut reasons = BTreeSet::new();
-    let mut folders = vec![root.join("crates/server/src/server"), root.join("crates/server/src/k8s")];
+    let mut folders = vec![root.join("crates/server/src/lifecycle"), root.join("crates/server/src/k8s")];
     while let Some(folder) = folders.pop() {
         for file in fs::read_dir(folder).unwrap() {
             let path = file.unwrap().path();

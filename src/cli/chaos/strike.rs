@@ -12,8 +12,7 @@ use kuberaft_chaos::{
     StrikeProgress, Via, is_whom, parse_fault,
 };
 use kuberaft_server::config::Span;
-use kuberaft_server::internal as server;
-use kuberaft_server::internal::AdministratorAccess;
+use kuberaft_server::k8s::AdministratorAccess;
 
 use super::report::{RunSummary, round_line};
 use crate::cli::endpoints::TlsFlags;
@@ -246,9 +245,9 @@ async fn on_dev(args: &StrikeFlags, plan: &FaultPlan, signals: &mut StopSignals)
 /// Whether these flags of `serve` turn TLS on for clients. Of flags that make no sense the nodes will tell.
 fn has_client_tls(flags: &[OsString]) -> bool {
     let node = ["--name=1", "--initial-cluster=1/127.0.0.1:1"].map(OsString::from);
-    let flags = server::parse_flags([&node[..], flags].concat(), None);
+    let flags = kuberaft_server::config::parse_flags([&node[..], flags].concat(), None);
     flags.is_ok_and(|flags| {
-        server::load_settings(&flags, |_| None).is_ok_and(|node| node.tls.client.is_some())
+        kuberaft_server::config::load_settings(&flags, |_| None).is_ok_and(|node| node.tls.client.is_some())
     })
 }
 

@@ -10,7 +10,7 @@ use kuberaft_chaos::{
 };
 use kuberaft_client::types::Address;
 use kuberaft_server::config::Span;
-use kuberaft_server::internal::AdministratorAccess;
+use kuberaft_server::k8s::AdministratorAccess;
 use tokio::net::TcpListener;
 
 use crate::cli::client::block_on;

@@ -68,7 +68,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<(String, GivenValue)>, CliError> {
     // No line is quoted, since one may hold a password. `proxy: off` is a word, as in etcd's sample file.
     let options = serde_saphyr::options! { with_snippet: false, strict_booleans: true, duplicate_keys: DuplicateKeyPolicy::LastWins };
     let settings = match serde_saphyr::from_str_with_options(first_document(&content), options)
-        .map_err(|error| wrong(kuberaft_server::internal::explain_yaml(&error)))?
+        .map_err(|error| wrong(kuberaft_server::declared::explain_yaml(&error)))?
     {
         Value::Object(settings) => settings,
         Value::Null => return Err(wrong("it is empty".into())),

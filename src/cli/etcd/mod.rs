@@ -13,14 +13,15 @@ use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use given::GivenFlags;
+use kuberaft_backup::internal::RestoreError;
 use kuberaft_core::membership::InitialMember;
 use kuberaft_node::api::http::AllowedHost;
 use kuberaft_node::transport::internal::dialled;
 use kuberaft_replica::storage::internal::{Marker, find_log, refuse_lost_data};
 use kuberaft_replica::storage::{DataDir, StorageError};
-use kuberaft_server::internal::{NodeSettings, Program};
-use kuberaft_server::recovery::{PeerSources, Presence, RecoveryTarget, RefoundError, survey_with};
-use kuberaft_server::server::ListenPlace;
+use kuberaft_server::config::{ListenPlace, NodeSettings};
+use kuberaft_server::lifecycle::Program;
+use kuberaft_server::recovery::{PeerSources, Presence, RecoveryError, RecoveryTarget, survey};
 use table::{EtcdFlag, FLAGS};
 use translate::Translation;
 
@@ -143,10 +144,10 @@ fn force_new_cluster(config: &NodeSettings, notices: &mut Notices) -> Result<(),
         ..PeerSources::default()
     };
     let target = RecoveryTarget { name: Some(config.name.to_string()), ..RecoveryTarget::default() };
-    let look = || match survey_with(&config.data_dir, target.clone(), peers(), true) {
+    let look = || match survey(&config.data_dir, target.clone(), peers(), true) {
         // Restore tools start a copy under a name of their own.
-        Err(RefoundError::Storage(StorageError::Identity { .. })) => {
-            survey_with(&config.data_dir, RecoveryTarget { adopt: true, ..target }, peers(), true)
+        Err(RecoveryError::Data(RestoreError::Storage(StorageError::Identity { .. }))) => {
+            survey(&config.data_dir, RecoveryTarget { adopt: true, ..target }, peers(), true)
         }
         found => found,
     };

@@ -5,9 +5,9 @@ use std::str::FromStr;
 use kuberaft_client::tls::internal::dial_with;
 use kuberaft_client::tls::{IdentitySettings, PortSettings, TlsVersion};
 use kuberaft_client::types::{Address, Name};
-use kuberaft_server::config::ListedPeer;
-use kuberaft_server::internal::{Setting, SettingProblem, ValueError, list_peers};
-use kuberaft_server::server::{ClientListener, ListenPlace};
+use kuberaft_server::config::{
+    ClientListener, ListedPeer, ListenPlace, Setting, SettingProblem, ValueError, list_peers,
+};
 
 use super::given::{GivenValue, entries};
 use super::spelling::rejected;

@@ -1,6 +1,6 @@
 //! The flags by which a user of etcd knows the settings of a node.
 
-use kuberaft_server::internal::{Setting, SettingError};
+use kuberaft_server::config::{Setting, SettingError};
 
 use crate::cli::CliError;
 

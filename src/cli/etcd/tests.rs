@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Parser;
-use kuberaft_server::internal::{Setting, load_settings, parse_flags};
+use kuberaft_server::config::{Setting, load_settings, parse_flags};
 
 use super::super::{Cli, CliCommand};
 use super::table::{PROTECTIONS, Support};

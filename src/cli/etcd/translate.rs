@@ -9,8 +9,7 @@ use kuberaft_client::types::Name;
 use kuberaft_node::credentials::BCRYPT_COSTS;
 use kuberaft_node::service::AdminAccess;
 use kuberaft_node::service::internal::wait_until_ready;
-use kuberaft_server::config::{LogFormat, Size, Span};
-use kuberaft_server::internal::{CompactionMode, Setting, SettingsBuilder};
+use kuberaft_server::config::{CompactionMode, LogFormat, Setting, SettingsBuilder, Size, Span};
 
 use super::given::{GivenFlags, GivenValue};
 use super::spelling::{etcd_name, rejected};

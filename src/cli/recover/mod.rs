@@ -14,12 +14,11 @@ use clap::Args;
 use kuberaft_client::types::{ClusterId, LogIndex, Name, NodeId};
 use kuberaft_core::membership::InitialMember;
 use kuberaft_replica::storage::internal::Marker;
-use kuberaft_server::config::{InitialCluster, PeerTlsFlags};
-use kuberaft_server::internal::{GivenPeerTls, InterruptibleRecovery};
+use kuberaft_server::config::{GivenPeerTls, InitialCluster, PeerTlsFlags};
+use kuberaft_server::lifecycle::kept_secret;
 use kuberaft_server::recovery::{
-    Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey_with,
+    Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey,
 };
-use kuberaft_server::server::kept_secret;
 use report::RecoveryReport;
 pub(super) use restore::{RestoreReleaseFlags, restore_release};
 
@@ -156,7 +155,7 @@ pub(super) fn run(args: &Recover) -> Result<(), CliError> {
 /// Does the rest of a recovery that was interrupted after it had replaced the data.
 fn conclude(args: &Recover) -> Result<(), CliError> {
     note!("an interrupted run of this command has replaced the data; completing it");
-    let mut recovery = survey_with(args.data_dir(), RecoveryTarget::default(), PeerSources::default(), true)?;
+    let mut recovery = survey(args.data_dir(), RecoveryTarget::default(), PeerSources::default(), true)?;
     recovery.cluster_id = recovery.old_cluster_id;
     let latch = args.place.latch();
     let mut report = RecoveryReport::new(args, &recovery, latch.as_ref());
@@ -208,7 +207,7 @@ fn look(args: &Recover) -> Result<Recovery, CliError> {
         pods,
         tls: GivenPeerTls::from(&args.tls).source()?.or_else(|| kept_secret(args.data_dir())),
     };
-    Ok(survey_with(args.data_dir(), target, peers, true)?)
+    Ok(survey(args.data_dir(), target, peers, true)?)
 }
 
 /// Does it, if it may be done and is agreed to; notes in the report what was done.

@@ -5,8 +5,7 @@
 use futures_util::future::join_all;
 use kuberaft_client::types::ClusterId;
 use kuberaft_core::membership::latch::Latch;
-use kuberaft_server::internal::{RecoveryAdmin, RecoveryRecord, RecoveryStepError, Release};
-use kuberaft_server::k8s::{KubeError, LatchMap};
+use kuberaft_server::k8s::{KubeError, LatchMap, RecoveryAdmin, RecoveryRecord, RecoveryStepError, Release};
 
 use super::super::forwarding::find;
 use super::super::{CliError, print};

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use kuberaft_client::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
 use kuberaft_replica::storage::Place;
-use kuberaft_server::internal::InterruptibleRecovery;
 use kuberaft_server::recovery::{Majority, Presence, Recovery};
 use serde::Serialize;
 

@@ -12,11 +12,11 @@ use clap::Args;
 use kuberaft_core::plant::Planted;
 use kuberaft_node::transport;
 use kuberaft_server::config::Span;
-use kuberaft_sim::sim::faults::FaultKind;
-use kuberaft_sim::sim::internal::{run_archive, run_damage, run_follow, run_kubernetes, run_mixed, run_sick};
-use kuberaft_sim::sim::lies::WireCodec;
-use kuberaft_sim::sim::mix::Mix;
-use kuberaft_sim::sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
+use kuberaft_sim::faults::FaultKind;
+use kuberaft_sim::lies::WireCodec;
+use kuberaft_sim::mix::Mix;
+use kuberaft_sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
+use kuberaft_sim::{run_archive, run_damage, run_follow, run_kubernetes, run_mixed, run_sick};
 
 use super::list::{CommaSeparated, list};
 use super::{CliError, file, plant, print};

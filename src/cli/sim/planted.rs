@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Instant;
 
-use kuberaft_sim::sim::hunt::{Hunt, hunt};
-use kuberaft_sim::sim::run::{RunFailure, RunPlan};
+use kuberaft_sim::hunt::{Hunt, hunt};
+use kuberaft_sim::run::{RunFailure, RunPlan};
 
 use super::{CliError, Planted, Sim, command_options, file, print};
 
@@ -100,7 +100,7 @@ fn page(args: &Sim, rows: &str, verdict: &str) -> String {
          $ target/release/kuberaft sim --plant all{options} --write target/planted-bugs.md\n\
          ```\n\n\
          For each bug, the search starts at the seeds {} and runs up to {SEEDS_MOST} seeds from each. \"Caught by\" is the \
-         first check that failed, and for how many of the {STARTS} starts. Most checks are in `crates/sim/src/sim/invariants/`. \
+         first check that failed, and for how many of the {STARTS} starts. Most checks are in `crates/sim/src/invariants/`. \
          `linearizable` and `whole transactions` check the responses to clients, `liveness` checks recovery after the faults \
          stop, and `an impossible state` is an assertion in a node. `kuberaft sim --plant BUG` prints a command that replays a \
          failing seed.\n\n\

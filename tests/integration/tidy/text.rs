@@ -76,7 +76,7 @@ const RULES: &[Rule] = &[
         within: &[
             "crates/core/src/",
             "crates/raft/src/",
-            "crates/server/src/server/",
+            "crates/server/src/lifecycle/",
             "/service/health/findings.rs",
             "/service/oversight.rs",
         ],
@@ -328,7 +328,7 @@ fn each_rule_tells_a_bad_snippet_from_a_good_one() {
         ("crates/raft/src/a.rs", "if plant::is_on() {}", "transplant();"),
         ("crates/raft/src/a.rs", "pub fn set_disk(raft: &mut Raft) {}", "pub fn before_log(raft: &Raft) {}"),
         ("crates/raft/src/a.rs", "bytes += entry.size_bytes();", "bytes += commands.entry_bytes(entry);"),
-        ("crates/server/src/server/a.rs", "sleep(SECOND).await;", "timeout(SECOND, work).await;"),
+        ("crates/server/src/lifecycle/a.rs", "sleep(SECOND).await;", "timeout(SECOND, work).await;"),
         ("crates/sim/src/a.rs", "HealthMonitor::new(now)", "Supervisor::new(now)"),
         (
             "crates/sim/src/a.rs",

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
+use kuberaft_node::credentials::{IssuerSettings, JwtSettings};
+use kuberaft_node::service::{AuditLevel, AuthSettings, OpenTo};
+
 use super::error::{SettingError, SettingProblem};
 use super::ports::ListenPlace;
 use super::tls::is_loopback;
 use super::{NodeSettings, Setting};
-use crate::credentials::{IssuerSettings, JwtSettings};
-use crate::service::{AuditLevel, AuthSettings, OpenTo};
 
 /// How a node authenticates clients, and where it records their requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

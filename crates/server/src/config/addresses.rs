@@ -1,10 +1,11 @@
 //! Who a node is, who the first members are, and which addresses it advertises.
 
+use kuberaft_types::types::{Address, Name};
+
 use super::builder::SettingsBuilder;
 use super::error::{SettingError, SettingProblem};
 use super::{InitialCluster, Setting, kubernetes};
 use crate::k8s;
-use crate::types::{Address, Name};
 
 pub(super) fn node_name(given: &SettingsBuilder) -> Result<Name, SettingError> {
     match (&given.name, &given.initial_cluster) {

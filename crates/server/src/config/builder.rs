@@ -5,15 +5,16 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kuberaft_core::raft;
+use kuberaft_node::logging::FilterSettings;
+use kuberaft_types::types::{Address, Name};
+
 use super::access::GivenAccess;
 use super::error::{SettingError, SettingProblem, ValueError};
 use super::kubernetes::GivenPod;
 use super::retention::GivenHistory;
 use super::tls::GivenTls;
 use super::{Discovery, InitialCluster, NodeSettings, Setting, addresses, layers, limits, settings};
-use crate::logging::FilterSettings;
-use crate::raft;
-use crate::types::{Address, Name};
 
 /// [`NodeSettings`] that are not checked yet.
 ///

@@ -10,11 +10,11 @@ use clap::builder::{
 };
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, Command, ValueEnum};
+use kuberaft_types::types::Address;
 
 use super::builder::SettingsBuilder;
 use super::error::{ValueError, ValueReason};
 use super::{Setting, Size, Span, home};
-use crate::types::Address;
 
 /// Stores a parsed value in its field.
 type Store<T> = fn(&mut SettingsBuilder, T);

@@ -1,19 +1,18 @@
 //! What can be wrong with a setting, and the message for it.
 
 use std::error::Error;
-use std::fmt;
-use std::io;
 use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
 use std::path::PathBuf;
+use std::{fmt, io};
 
+use kuberaft_core::raft;
+use kuberaft_node::credentials::JwtError;
+use kuberaft_node::logging::FilterError;
 use kuberaft_types::internal::{on_one_line, shortened, shown_name};
+use kuberaft_types::types::{Address, Name};
 
 use super::limits::{KEY_BYTES_MAX, REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES};
 use super::{Setting, Size, Span};
-use crate::credentials::JwtError;
-use crate::logging::FilterError;
-use crate::raft;
-use crate::types::{Address, Name};
 
 /// Returns the flag, with its dashes, by which the user of a command knows a setting. For `serve` it is [`Setting::flag`].
 pub type Spelling = fn(Setting) -> &'static str;
@@ -60,7 +59,7 @@ pub enum SettingProblem {
     Raft(raft::SettingsError),
     LogFilter(FilterError),
     Jwt(JwtError),
-    /// With the message of [`IssuerSettings::read`](crate::credentials::IssuerSettings::read).
+    /// With the message of [`IssuerSettings::read`](kuberaft_node::credentials::IssuerSettings::read).
     IssuerKeys(String),
     /// Why a source cannot be followed so.
     Source(String),

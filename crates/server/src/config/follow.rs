@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kuberaft_client::client::Endpoint;
+use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
+use kuberaft_core::kv::follow::FOLLOW_LEVEL;
 use kuberaft_node::source::SourceSettings;
+use kuberaft_types::types::{Address, AddressError, Password};
 
 use super::error::{SettingError, SettingProblem};
 use super::settings::NodeSettings;
 use super::table::Setting;
-use crate::client::Endpoint;
-use crate::kv::follow::FOLLOW_LEVEL;
-use crate::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
-use crate::types::{Address, AddressError, Password};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct GivenSource {
@@ -120,7 +120,9 @@ impl GivenSource {
         ];
         rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, error)| Err(error))?;
         // A member that may be promoted by now must start without them. The status names a file that is needed and missing.
-        if node.kubernetes.is_none() && !crate::storage::DataDir::has_log(&node.data_dir).unwrap_or(true) {
+        if node.kubernetes.is_none()
+            && !kuberaft_replica::storage::DataDir::has_log(&node.data_dir).unwrap_or(true)
+        {
             check_files(&settings, has_tls)?;
         }
         Ok(Some(settings))

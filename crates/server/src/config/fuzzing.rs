@@ -3,13 +3,13 @@
 use std::io::Write;
 use std::str::FromStr;
 
+use kuberaft_client::input::JsonRecords;
+use kuberaft_types::fuzz_input::Input;
+use kuberaft_types::types::{Address, ClusterId, Name, NodeId};
 use serde_json::{Map, Value};
 
 use super::flags::{load_settings, parse_flags};
 use super::units::{Size, Span};
-use crate::input::JsonRecords;
-use crate::types::{Address, ClusterId, Name, NodeId};
-use kuberaft_types::fuzz_input::Input;
 
 /// What is taken is shown as something that is taken for the same.
 fn round_trip<T: FromStr + ToString + PartialEq>(text: &str) {
@@ -51,7 +51,7 @@ fn json(bytes: &[u8]) {
     let Ok(mut records) = JsonRecords::new(bytes, "kvs", usize::MAX) else { return };
     let objects = std::iter::from_fn(|| records.next().ok()??.parse().ok());
     let objects: Vec<Map<String, Value>> = objects.collect();
-    if let Ok(whole) = crate::input::json::<Vec<Map<String, Value>>>(bytes) {
+    if let Ok(whole) = kuberaft_client::input::json::<Vec<Map<String, Value>>>(bytes) {
         assert_eq!(objects, whole);
     }
 }

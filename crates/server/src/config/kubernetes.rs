@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use clap::ValueEnum;
+use kuberaft_types::types::{Address, Name};
 
 use super::builder::SettingsBuilder;
 use super::error::{SettingError, SettingProblem};
 use super::{InitialCluster, Setting};
 use crate::k8s;
-use crate::types::{Address, Name};
 
 /// The default of `--kube-max-members`: as many as a cluster may have.
 const MEMBERS_MAX: u32 = 9;

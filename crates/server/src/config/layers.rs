@@ -2,10 +2,11 @@
 
 use std::ffi::OsString;
 
+use kuberaft_client::input;
+
 use super::Setting;
 use super::builder::SettingsBuilder;
 use super::error::{SettingError, SettingProblem, TomlError};
-use crate::input;
 
 /// Settings that only other commands of kuberaft give. A message does not suggest them.
 const UNLISTED: [Setting; 3] =

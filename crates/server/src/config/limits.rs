@@ -3,9 +3,10 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use kuberaft_node::api::http::ConnectionSettings;
+
 use super::error::{SettingError, SettingProblem};
 use super::{ClientSettings, Limits, NodeSettings, Setting, Size, Span};
-use crate::api::http::ConnectionSettings;
 
 /// Range of `--log-segment-bytes`.
 const SEGMENT_BYTES: RangeInclusive<u32> = (64 << 10)..=(1 << 30);

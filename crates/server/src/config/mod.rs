@@ -33,13 +33,19 @@ mod tests;
 pub(crate) mod tls;
 mod units;
 
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::{Config, ConfigError};
 pub use access::AccessSettings;
-pub use cluster::{ClusterError, InitialCluster, ListedPeer, MEMBERS_MAX};
-pub use flags::{Flags, PeerTlsFlags};
+pub use builder::SettingsBuilder;
+pub use cluster::{ClusterError, InitialCluster, ListedPeer, MEMBERS_MAX, list_peers};
+pub use error::{
+    SettingError, SettingProblem, Spelling, TomlError, ValueError, explain_number, explain_toml,
+};
+pub use flags::{Flags, PeerTlsFlags, load_settings, parse_flags};
+pub use home::expand_home_in_paths;
 pub use kubernetes::Discovery;
-pub use settings::{Admit, ClientSettings, Join, Limits, LogFormat, LogSettings};
-pub(crate) use settings::{NodeSettings, cores};
-pub(crate) use table::Setting;
+pub use ports::{ClientListener, EtcdExtras, ListenPlace, PortOptions};
+pub use retention::{CompactionMode, GivenHistory};
+pub(crate) use settings::cores;
+pub use settings::{Admit, ClientSettings, Join, Limits, LogFormat, LogSettings, NodeSettings};
+pub use table::Setting;
+pub use tls::GivenPeerTls;
 pub use units::{Size, Span, UnitError};

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::tls::{IdentitySettings, PortSettings};
-use crate::transport::internal::AdvertisedUrls;
-use crate::types::{Address, Name};
+use kuberaft_client::tls::{IdentitySettings, PortSettings};
+use kuberaft_node::transport::internal::AdvertisedUrls;
+use kuberaft_types::types::{Address, Name};
 
 /// Further listeners, and restrictions of TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

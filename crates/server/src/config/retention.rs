@@ -1,11 +1,11 @@
 //! How much the members hold in memory.
 
 use clap::ValueEnum;
+use kuberaft_replica::replica::RetentionSettings;
 
 use super::error::{SettingError, SettingProblem};
 use super::limits::refuse_zero;
 use super::{Setting, Span};
-use crate::replica::RetentionSettings;
 
 const DEFAULT_RETENTION: &str = "10m";
 

@@ -4,21 +4,21 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use kuberaft_client::tls::TlsSettings;
+use kuberaft_core::raft;
+use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
+use kuberaft_node::driver::DriverSettings;
+use kuberaft_node::logging::FilterSettings;
+use kuberaft_node::service::{AdminAccess, RuleSettings};
+use kuberaft_replica::replica::RetentionSettings;
+use kuberaft_replica::replica::internal::TRAILING_BYTES;
+use kuberaft_replica::replica::turn::LaneLimits;
+use kuberaft_types::types::{Address, Name};
 
 use super::kubernetes::ReleaseSettings;
 use super::ports::PortOptions;
 use super::{AccessSettings, InitialCluster};
-use crate::api::http::{AllowedHost, ConnectionSettings};
-use crate::driver::DriverSettings;
 use crate::k8s;
-use crate::logging::FilterSettings;
-use crate::raft;
-use crate::replica::RetentionSettings;
-use crate::replica::internal::TRAILING_BYTES;
-use crate::replica::turn::LaneLimits;
-use crate::service::{AdminAccess, RuleSettings};
-use crate::tls::TlsSettings;
-use crate::types::{Address, Name};
 
 /// All settings of a node. A new setting is a field here, because the types of the groups are released and cannot grow.
 #[derive(Clone, Debug, PartialEq, Eq)]

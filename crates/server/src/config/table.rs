@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use clap::value_parser;
 use kuberaft_core::internal::{TEST_LEVEL, is_supported};
+use kuberaft_core::raft;
+use kuberaft_node::api::http::AllowedHost;
+use kuberaft_node::service::internal::compress_values;
+use kuberaft_types::types::{FeatureLevel, Name};
 
 use super::cluster::InitialCluster;
 use super::definition::{Definition, address, boolean, choice, duration, list, path, size, text, value};
-use crate::api::http::AllowedHost;
-use crate::raft;
-use crate::service::internal::compress_values;
-use crate::types::{FeatureLevel, Name};
 
 const ACCESS: &str = "Access";
 const ACCESS_CONTROL: &str = "Access control";
@@ -606,7 +606,9 @@ fn window(text: &str) -> Result<Option<Duration>, &'static str> {
     if text.trim().eq_ignore_ascii_case("manual") {
         return Ok(None);
     }
-    crate::input::duration(text).map(Some).ok_or("expected `manual`, or a duration such as 0s, 30m or 7d")
+    kuberaft_client::input::duration(text)
+        .map(Some)
+        .ok_or("expected `manual`, or a duration such as 0s, 30m or 7d")
 }
 
 #[derive(Debug, thiserror::Error)]

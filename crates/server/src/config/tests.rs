@@ -5,14 +5,16 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kuberaft_client::tls::{PeerSource, SecretSource};
+use kuberaft_core::raft;
+use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
+use kuberaft_node::driver;
+
 use super::builder::SettingsBuilder;
 use super::error::{SettingError, SettingProblem};
 use super::flags::{load_settings, parse_flags};
 use super::settings::worker_threads;
 use super::*;
-use crate::api::http::{AllowedHost, ConnectionSettings};
-use crate::tls::{PeerSource, SecretSource};
-use crate::{driver, raft};
 
 type Loaded = Result<NodeSettings, Box<dyn Error>>;
 
@@ -514,7 +516,7 @@ const SERVER_TLS: &str = "--client-tls-cert=c --client-tls-key=k";
 
 #[test]
 fn a_node_that_other_hosts_can_reach_is_closed_to_them_unless_it_is_opened() {
-    use crate::service::OpenTo::{AsDeclared, Everyone, Nobody, Trusted};
+    use kuberaft_node::service::OpenTo::{AsDeclared, Everyone, Nobody, Trusted};
     for (args, unset) in [
         ("", Everyone),
         ("--client-addr=localhost:7001", Everyone),

@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use kuberaft_client::tls::{
+    ClientPortSettings, IdentitySettings, PeerSettings, PeerSource, SecretSettings, SecretSource, TlsSettings,
+};
+use kuberaft_types::types::Address;
 
 use super::error::{SettingError, SettingProblem};
 use super::limits::refuse_zero;
 use super::{NodeSettings, Setting};
-use crate::tls::{
-    ClientPortSettings, IdentitySettings, PeerSettings, PeerSource, SecretSettings, SecretSource, TlsSettings,
-};
-use crate::types::Address;
 
 /// For how long a certificate is valid that a member makes for itself.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_hours(24);

@@ -1,9 +1,9 @@
 //! The chart's `applications`. Each one stands for a role, a user, perhaps a quota, and a Secret.
 
+use kuberaft_client::client::wire::{AccessKind, PermissionEntry, Text};
 use serde::Deserialize;
 
 use super::{AccessDocument, DocumentAccount, DocumentError, DocumentQuota, DocumentRole, DocumentUser};
-use crate::client::wire::{AccessKind, PermissionEntry, Text};
 
 /// One application, with the chart's defaults filled in.
 #[derive(Clone, Debug, Deserialize)]

@@ -12,16 +12,15 @@ mod tests;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Deserializer};
-
-use crate::api::http::desired_access;
-use crate::client::wire::{
-    AccessDeclaration, PermissionEntry, QuotaLimits, RoleDeclaration, Text, UserDeclaration,
-};
-use crate::input;
-use crate::types::Password;
 pub(crate) use applications::Application;
 pub use error::{DocumentError, PasswordError, explain_yaml};
+use kuberaft_client::client::wire::{
+    AccessDeclaration, PermissionEntry, QuotaLimits, RoleDeclaration, Text, UserDeclaration,
+};
+use kuberaft_client::input;
+use kuberaft_node::api::http::desired_access;
+use kuberaft_types::types::Password;
+use serde::{Deserialize, Deserializer};
 
 /// A document that was parsed.
 #[derive(Debug, Default, Deserialize)]

@@ -5,7 +5,11 @@
 //! adds the corpora of earlier runs. Without libFuzzer, `KUBERAFT_FUZZ_SEED=7 cargo test --lib fuzzing` tries a hundred
 //! times as many changes, others for each seed.
 
-use crate::{api, config, credentials, declared, k8s, kv, membership, replica, storage, transport};
+use kuberaft_core::{kv, membership};
+use kuberaft_node::{api, credentials, transport};
+use kuberaft_replica::{replica, storage};
+
+use crate::{config, declared, k8s};
 
 /// One fuzz target.
 pub struct FuzzTarget {
@@ -90,8 +94,9 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
+    use kuberaft_core::random::Random;
+
     use super::*;
-    use crate::random::Random;
 
     /// A sample with a few changes, as a fuzzer makes them.
     fn changed(samples: &[Vec<u8>], random: &mut Random) -> Vec<u8> {

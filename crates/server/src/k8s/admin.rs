@@ -9,6 +9,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as KubePod};
 use kube::api::{DeleteParams, ListParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
+use kuberaft_core::membership::{Pod, Workload};
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -16,7 +17,6 @@ use super::KubeError;
 use super::pod::view;
 use super::release::Release;
 use super::workload::wishes;
-use crate::membership::{Pod, Workload};
 
 /// Which `StatefulSet`s the chart makes.
 const SELECTOR: &str = "app.kubernetes.io/name=kuberaft";

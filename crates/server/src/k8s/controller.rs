@@ -13,6 +13,14 @@ use kube::runtime::{WatchStreamExt, watcher};
 use kuberaft_core::internal::{
     Condition, Course, FindingCode, News, ReleaseStep, ReleaseView, ReplicaFacts, Steering, ZoneSpread,
 };
+use kuberaft_core::membership::latch::Latch;
+use kuberaft_core::membership::{AdminRequest, Pod, is_majority_on_one_node, latch};
+use kuberaft_node::driver;
+use kuberaft_node::driver::internal::replica_facts;
+use kuberaft_node::driver::{Change, ReplicaStatus};
+use kuberaft_node::service::Service;
+use kuberaft_node::service::internal::{RequestError, oversight, parts};
+use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
@@ -22,13 +30,6 @@ use super::placement::{OtherZones, READS_NODES};
 use super::role_label::FOLLOWER;
 use super::stuck_jobs::StuckJobs;
 use super::{Kube, KubeError, WATCH_SECONDS};
-use crate::driver::internal::replica_facts;
-use crate::driver::{self, Change, ReplicaStatus};
-use crate::membership::latch::{self, Latch};
-use crate::membership::{AdminRequest, Pod, is_majority_on_one_node};
-use crate::service::Service;
-use crate::service::internal::{RequestError, oversight, parts};
-use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Reason of the Event that says what a rollout waits for.
 const ROLLOUT_WAITS: &str = "RolloutWaits";

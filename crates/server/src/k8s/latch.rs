@@ -4,11 +4,11 @@
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
+use kuberaft_core::membership::latch::Latch;
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::ClusterId;
 
 use super::{FIELD_MANAGER, Kube, KubeError, ReleaseClaims, answer};
-use crate::membership::latch::Latch;
-use crate::types::ClusterId;
 
 /// The ConfigMap's key.
 pub(super) const KEY: &str = "cluster-id";

@@ -10,11 +10,11 @@ use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
+use kuberaft_types::types::ClusterId;
 
 use super::latch::KEY;
 use super::{FIELD_MANAGER, KubeError, LatchMap, answer};
 use crate::config::cluster::MEMBERS_MAX;
-use crate::types::ClusterId;
 
 const ANNOTATION: &str = "kuberaft.io/cluster-id";
 /// On the ConfigMap, from the value `restore.claim`.

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuberaft_types::types::NodeId;
 use tokio::time::Instant;
-
-use crate::types::NodeId;
 
 /// The annotation that names the zone.
 pub(super) const LEADER_ZONE: &str = "kuberaft.io/leader-zone";

@@ -1,7 +1,7 @@
 //! Kubernetes: where the other pods are, what their StatefulSet wants, which cluster was formed, and what people see.
 //!
 //! Raft never depends on the API server. What is read here are hints and wishes; while the API is away, the cluster
-//! continues to serve with what was known. Decisions are made in [`membership`](crate::membership) and by the
+//! continues to serve with what was known. Decisions are made in [`membership`](kuberaft_core::membership) and by the
 //! supervisor; this module reads, writes and tries again.
 
 mod access;
@@ -37,25 +37,30 @@ mod settings;
 mod stuck_jobs;
 mod workload;
 
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
 pub(crate) use access::DeclaredAccess;
 pub use addresses::PodAddresses;
 pub use admin::{Admin, Deletion, ObservedPod, ObservedStatefulSet};
 pub use controller::Controller;
 pub use events::{Announcement, Announcer, Publisher};
 pub use findings::Finding;
-pub use latch::LatchMap;
-pub use latch_claims::{EarlierCluster, ReleaseClaims};
-pub use latch_notes::{AppliedAccess, LatchNotes};
-pub use rollout::{RolloutProgress, StatefulSetRollout};
-pub use settings::PodSettings;
-
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
-
 use k8s_openapi::api::apps::v1::StatefulSet;
+pub use k8s_openapi::api::core::v1::Pod as RestorePod;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::{Api, Client};
+pub use latch::LatchMap;
+pub use latch_claims::{EarlierCluster, ReleaseClaims};
+pub use latch_notes::{AppliedAccess, LatchNotes};
+pub use quorum_recovery::{RecoveryAdmin, RecoveryRecord, RecoveryStepError};
+pub use release::Release;
+pub use repair::repair_rollout;
+pub use restore::{RestoreRecord, RestoreStage};
+pub use rollout::{RolloutProgress, StatefulSetRollout};
+pub use secrets::{AdministratorAccess, SecretsObject};
+pub use settings::PodSettings;
 
 /// Longest wait for one answer of the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,9 +8,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kuberaft_core::internal::{GracePeriod, MemberProcess, PodFacts, Restarts};
+use kuberaft_core::membership::Pod;
 
 use super::release::CONTAINER;
-use crate::membership::Pod;
 
 /// Where the controller writes the revision of the template that a pod was made from.
 const REVISION: &str = "controller-revision-hash";

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{
 use kube::api::{LogParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use kuberaft_core::internal::MemberProcess;
+use kuberaft_types::types::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -16,7 +17,6 @@ use super::admin::insist;
 use super::pod::facts;
 use super::release::Release;
 use super::{Admin, Deletion, FIELD_MANAGER, KubeError, answer};
-use crate::types::ClusterId;
 
 /// The annotation that holds a [`RecoveryRecord`].
 const RECORD: &str = "kuberaft.io/recovery";

@@ -3,12 +3,12 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use kube::Api;
+use kuberaft_core::membership::Workload;
 
 use super::admin::insist;
 use super::workload::wishes;
 use super::{Admin, KubeError};
 use crate::config::Setting;
-use crate::membership::Workload;
 
 /// The name of the members' container.
 pub(super) const CONTAINER: &str = "kuberaft";

@@ -7,6 +7,7 @@
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
+use kuberaft_types::types::ClusterId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -14,7 +15,6 @@ use super::admin::insist;
 use super::quorum_recovery::{RecoveryAdmin, RecoveryStepError, VOLUME, claim_of};
 use super::release::Release;
 use super::{KubeError, answer};
-use crate::types::ClusterId;
 
 /// The annotation that holds a [`RestoreRecord`].
 const RECORD: &str = "kuberaft.io/restore";

@@ -7,9 +7,9 @@
 use k8s_openapi::api::core::v1::Pod as KubePod;
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
+use kuberaft_core::membership::Workload;
 
 use super::{FIELD_MANAGER, Kube, KubeError, answer};
-use crate::membership::Workload;
 
 const LABEL: &str = "kuberaft.io/role";
 const LEADER: &str = "leader";

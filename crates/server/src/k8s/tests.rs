@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use kuberaft_core::membership::Workload;
+use kuberaft_core::membership::latch::Latch;
+use kuberaft_types::types::ClusterId;
 use serde_json::{Value, json};
 
 use super::api_server::{ApiServer, Fault};
 use super::{Announcement, Announcer, Kube, PodAddresses, PodSettings, Publisher};
-use crate::membership::Workload;
-use crate::membership::latch::Latch;
-use crate::types::ClusterId;
 
 const OWN: ClusterId = ClusterId(7);
 const OTHER: ClusterId = ClusterId(8);

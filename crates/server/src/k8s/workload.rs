@@ -11,12 +11,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, 
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, ResourceExt};
 use kuberaft_core::internal::{MemberProcess, PodFacts, PodFate, ReleaseView, Staging};
+use kuberaft_core::membership::{Pod, Workload};
+use kuberaft_node::driver::Configuration;
 
 use super::departure::has_lost_name;
 use super::pod::{facts, view};
 use super::{Kube, KubeError, answer};
-use crate::driver::Configuration;
-use crate::membership::{Pod, Workload};
 
 /// The StatefulSet's own field is valid only with `RollingUpdate`.
 const PARTITION: &str = "kuberaft.io/partition";

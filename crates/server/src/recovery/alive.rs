@@ -4,18 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kuberaft_client::metrics::Metrics;
+use kuberaft_client::tls::{PeerSource, PeerTls, Port};
+use kuberaft_core::membership::{HelloAnswer, InitialCluster, InitialMember, Local};
+use kuberaft_core::raft::{Configuration, Member};
+use kuberaft_node::transport;
+use kuberaft_node::transport::{Silence, who_answers};
+use kuberaft_replica::storage::Identity;
+use kuberaft_types::types::{ClusterId, NodeId};
 use serde::Serialize;
 use tokio::net::lookup_host;
 
-use super::RefoundError;
+use super::RecoveryError;
 use crate::k8s::{self, Kube};
-use crate::membership::{HelloAnswer, InitialCluster, InitialMember, Local};
-use crate::metrics::Metrics;
-use crate::raft::{Configuration, Member};
-use crate::storage::Identity;
-use crate::tls::{PeerSource, PeerTls, Port};
-use crate::transport::{self, Silence, who_answers};
-use crate::types::{ClusterId, NodeId};
 
 /// What every DNS server of a Kubernetes cluster knows: if it is found, a pod's name that is not is that of no pod.
 const KNOWN_TO_DNS: &str = "kubernetes.default.svc:443";
@@ -71,7 +72,7 @@ pub(super) fn ask(
     configuration: &Configuration,
     peers: PeerSources,
     pod: Option<k8s::PodSettings>,
-) -> Result<BTreeMap<NodeId, OtherMember>, RefoundError> {
+) -> Result<BTreeMap<NodeId, OtherMember>, RecoveryError> {
     let mut members = configuration.members();
     members.remove(&identity.node_id);
     if members.is_empty() {
@@ -87,7 +88,10 @@ pub(super) fn ask(
     let port = peers.tls.map(|tls| Port::peer(tls, &identity.name, &metrics)).transpose()?;
     let tls = port.map(|port| PeerTls::new(Arc::new(port), None, &metrics));
     let settings = transport::TransportSettings { tls, ..transport::TransportSettings::default() };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(kuberaft_backup::internal::RestoreError::from)?;
     let is_pod = identity.place.is_some() || pod.is_some();
     let (pods, answers) = runtime.block_on(async {
         let pods = match pod {
@@ -96,7 +100,7 @@ pub(super) fn ask(
         };
         let addresses = addresses(&members, peers.listed, pods.as_ref());
         let answers = answers(&local, addresses, &settings).await;
-        Ok::<_, RefoundError>((pods, answers?))
+        Ok::<_, RecoveryError>((pods, answers?))
     })?;
     let presence = |id: NodeId, name: &str| match answers.get(name) {
         Some(Ok(answer)) if answer.node_id == id && answer.cluster_id == Some(cluster_id) => {
@@ -142,7 +146,7 @@ async fn answers(
     local: &Local,
     addresses: BTreeMap<String, Vec<String>>,
     settings: &transport::TransportSettings,
-) -> Result<BTreeMap<String, Result<HelloAnswer, Silence>>, RefoundError> {
+) -> Result<BTreeMap<String, Result<HelloAnswer, Silence>>, RecoveryError> {
     if addresses.is_empty() {
         return Ok(BTreeMap::new());
     }

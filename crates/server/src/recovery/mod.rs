@@ -1,59 +1,46 @@
 //! A new cluster out of what one directory holds, while no node runs: `kuberaft recover`. What that means is decided in
-//! [`membership`](crate::membership); `kuberaft-backup` writes the new data, as it does for a restore.
+//! [`membership`](kuberaft_core::membership); `kuberaft-backup` writes the new data, as it does for a restore.
 
 mod alive;
-pub(crate) mod interruption;
+mod interruption;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use alive::ask;
+pub use alive::{OtherMember, PeerPods, PeerSources, Presence};
 use kuberaft_backup::internal::{Ownership, RestoreError, Succession, new_cluster_id};
+use kuberaft_client::tls::TlsError;
+use kuberaft_core::membership::{InitialClusterError, Refounding, RefoundingSource, WasRemoved, refound};
+use kuberaft_core::raft::{Configuration, Snapshot};
+use kuberaft_replica::replica::Unappliable;
+use kuberaft_replica::replica::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
+use kuberaft_replica::replica::snapshot::file::FileError;
+use kuberaft_replica::storage::data_dir::internal::open_removed;
+use kuberaft_replica::storage::internal::OpenedData;
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{
+    AuditRecord, Cause, DataDir, Identity, Lock, Place, PlaceMismatch, Remake, StorageError,
+};
+use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
 use serde::Serialize;
 
 use crate::k8s;
-use crate::membership::{InitialClusterError, Refounding, RefoundingSource, WasRemoved, refound};
-use crate::raft::{Configuration, Snapshot};
-use crate::replica::Unappliable;
-use crate::replica::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
-use crate::replica::snapshot::file::FileError;
-use crate::storage::data_dir::internal::open_removed;
-use crate::storage::internal::OpenedData;
-use crate::storage::wal::Options;
-use crate::storage::{
-    AuditRecord, Cause, DataDir, Identity, Lock, Place, PlaceMismatch, Remake, StorageError,
-};
-use crate::tls::TlsError;
-use crate::types::{ClusterId, LogIndex, NodeId};
 
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::recovery::{BackupReader, EtcdSnapshot, restore, restore_above};
-use alive::ask;
-pub use alive::{OtherMember, PeerPods, PeerSources, Presence};
-#[doc(inline)]
-pub use kuberaft_backup::internal::Restored;
-
-/// Why no cluster was made.
+/// Why nothing was recovered.
 #[derive(Debug, thiserror::Error)]
-pub enum RefoundError {
-    /// The data directory.
+pub enum RecoveryError {
+    /// The data directory cannot be read, or the new one cannot be written.
     #[error(transparent)]
-    Storage(#[from] StorageError),
+    Data(#[from] RestoreError),
     /// An entry that this program cannot apply.
     #[error(transparent)]
     Unappliable(#[from] Unappliable),
     /// An entry that is to be skipped, and need not be.
     #[error("{0}")]
     NotSkipped(String),
-    /// The backup.
-    #[error("snapshot {} {error}", path.display())]
-    File {
-        /// Its path.
-        path: PathBuf,
-        /// What is wrong with it.
-        error: FileError,
-    },
     /// There is nothing that a cluster could be made of.
     #[error("{} holds nothing to recover: {what}", path.display())]
     Nothing {
@@ -62,54 +49,36 @@ pub enum RefoundError {
         /// Why.
         what: &'static str,
     },
-    /// The node is no member.
-    #[error(transparent)]
-    WasRemoved(#[from] WasRemoved),
     /// The members' list makes no sense.
     #[error(transparent)]
     Members(#[from] InitialClusterError),
     /// What the other members are asked by.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The operating system refused something.
-    #[error("{0}")]
-    System(#[from] io::Error),
 }
 
-impl RefoundError {
+impl RecoveryError {
     /// As of [`StorageError::exit_code`]; 5 for a node that was removed, otherwise 1.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Storage(error) | Self::File { error: FileError::Storage(error), .. } => error.exit_code(),
+            Self::Data(error) => error.exit_code(),
             Self::Unappliable(_) => 3,
-            Self::WasRemoved(_) => 5,
-            Self::NotSkipped(_)
-            | Self::File { .. }
-            | Self::Nothing { .. }
-            | Self::Members(_)
-            | Self::Tls(_)
-            | Self::System(_) => 1,
+            Self::NotSkipped(_) | Self::Nothing { .. } | Self::Members(_) | Self::Tls(_) => 1,
         }
     }
 }
 
-impl From<RestoreError> for RefoundError {
-    fn from(error: RestoreError) -> Self {
-        match error {
-            RestoreError::Storage(error) => Self::Storage(error),
-            RestoreError::File { path, error } => Self::File { path, error },
-            RestoreError::WasRemoved(error) => Self::WasRemoved(error),
-            RestoreError::System(error) => Self::System(error),
-            RestoreError::TooLarge { .. } => Self::System(io::Error::other(error)),
-        }
+impl From<StorageError> for RecoveryError {
+    fn from(error: StorageError) -> Self {
+        Self::Data(error.into())
     }
 }
 
-impl From<SurvivorError> for RefoundError {
+impl From<SurvivorError> for RecoveryError {
     fn from(error: SurvivorError) -> Self {
         match error {
-            SurvivorError::Storage(error) => Self::Storage(error),
+            SurvivorError::Storage(error) => error.into(),
             SurvivorError::Unappliable(error) => Self::Unappliable(error),
             SurvivorError::NotSkipped { .. } => Self::NotSkipped(error.to_string()),
         }
@@ -182,24 +151,17 @@ pub struct RecoveryOutcome {
 
 /// Looks at the directory `root`, whose node must not be running, and asks the other members whether they live.
 ///
+/// It takes the data of a removed node if there is no other. If the state `has_stubs`, its large values stay in their files.
+///
 /// # Errors
-/// [`RefoundError`]; [`StorageError::Locked`] while a node runs on the directory; [`StorageError::Place`] and
+/// [`RecoveryError`]; [`StorageError::Locked`] while a node runs on the directory; [`StorageError::Place`] and
 /// [`StorageError::Identity`] if it is at home elsewhere, or has another name, and is not to be adopted.
-pub fn survey(root: &Path, target: RecoveryTarget, peers: PeerSources) -> Result<Recovery, RefoundError> {
-    let recovery = survey_with(root, target, peers, false)?;
-    // The released type has no way to tell what such a copy lacks.
-    recovery.removed_by.map_or(Ok(recovery), |index| Err(WasRemoved(index).into()))
-}
-
-/// As [`survey`], but takes the data of a removed node if there is no other. If the state `has_stubs`, its large values stay in their
-/// files.
-#[doc(hidden)]
-pub fn survey_with(
+pub fn survey(
     root: &Path,
     target: RecoveryTarget,
     mut peers: PeerSources,
     has_stubs: bool,
-) -> Result<Recovery, RefoundError> {
+) -> Result<Recovery, RecoveryError> {
     let opened = DataDir::open_existing(root, Options::default());
     // Opening migrates an earlier format, whether or not the recovery is carried out.
     if root.join("data.before-migration").exists()
@@ -210,7 +172,7 @@ pub fn survey_with(
     }
     let refusal = match opened {
         Ok(data) => match survey_data(root, (data, None), target.clone(), &mut peers, has_stubs) {
-            Err(refusal @ RefoundError::Nothing { .. }) => refusal,
+            Err(refusal @ RecoveryError::Nothing { .. }) => refusal,
             surveyed => return surveyed,
         },
         Err(refusal @ StorageError::Identity { .. }) => refusal.into(),
@@ -231,8 +193,8 @@ fn survey_data(
     target: RecoveryTarget,
     peers: &mut PeerSources,
     has_stubs: bool,
-) -> Result<Recovery, RefoundError> {
-    let nothing = |what| RefoundError::Nothing { path: root.to_owned(), what };
+) -> Result<Recovery, RecoveryError> {
+    let nothing = |what| RecoveryError::Nothing { path: root.to_owned(), what };
     let RecoveryTarget { place, name, adopt, skip } = target;
     if !adopt {
         check_home(root, data.identity(), place.as_ref(), name.as_deref())?;
@@ -262,11 +224,12 @@ fn survey_data(
         configuration: (**configuration).clone(),
         last: *position,
         time: *time,
-    })?;
+    })
+    .map_err(RestoreError::from)?;
     let pod = peers.pods.as_ref().zip(place.as_ref()).map(|(pods, place)| as_pod(&name, place, pods));
     let others = ask(&identity, old_cluster_id, configuration, std::mem::take(peers), pod)?;
     let majority = majority(configuration, identity.node_id, &others);
-    let cluster_id = new_cluster_id()?;
+    let cluster_id = new_cluster_id().map_err(RestoreError::from)?;
     let root = root.to_owned();
     Ok(Recovery {
         root,
@@ -345,7 +308,7 @@ impl Recovery {
     ///
     /// # Errors
     /// As any write, whereupon the directory is as it was.
-    pub fn carry_out(self) -> Result<RecoveryOutcome, RefoundError> {
+    pub fn carry_out(self) -> Result<RecoveryOutcome, RecoveryError> {
         let Self { root, lock, identity, name, place, cause, survivor, plan, audit, .. } = self;
         let remake = Remake { node_id: identity.node_id, name, cluster_id: self.cluster_id, place, audit };
         let succession = Succession {
@@ -362,9 +325,10 @@ impl Recovery {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_core::kv::CommandError;
+    use kuberaft_types::types::{LogPosition, Term};
+
     use super::*;
-    use crate::kv::CommandError;
-    use crate::types::{LogPosition, Term};
 
     #[test]
     fn every_cause_has_its_exit_code() {
@@ -373,18 +337,18 @@ mod tests {
             position: LogPosition { index: LogIndex(7), term: Term(2) },
             source: CommandError("unknown version"),
         };
-        let file = |error| RefoundError::File { path: path(), error };
+        let file = |error| RecoveryError::from(RestoreError::file(&path(), error));
         let causes = [
             (StorageError::damaged(&path(), "odd").into(), 3),
             (StorageError::Poisoned.into(), 4),
             (file(FileError::Storage(StorageError::Poisoned)), 4),
             (file(FileError::NotASnapshot), 1),
             (unappliable.into(), 3),
-            (WasRemoved(LogIndex(7)).into(), 5),
-            (RefoundError::NotSkipped("entry 7 can be applied".into()), 1),
-            (RefoundError::Nothing { path: path(), what: "no log" }, 1),
+            (RestoreError::from(WasRemoved(LogIndex(7))).into(), 5),
+            (RecoveryError::NotSkipped("entry 7 can be applied".into()), 1),
+            (RecoveryError::Nothing { path: path(), what: "no log" }, 1),
             (InitialClusterError::Empty.into(), 1),
-            (io::Error::from(io::ErrorKind::Other).into(), 1),
+            (RestoreError::System(io::ErrorKind::Other.into()).into(), 1),
         ];
         for (cause, code) in causes {
             assert_eq!(cause.exit_code(), code, "{cause}");

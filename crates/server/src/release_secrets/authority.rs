@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use kuberaft_client::tls::internal::ServedPem;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
@@ -9,7 +10,6 @@ use rcgen::{
 use serde::{Deserialize, Serialize};
 
 use super::{SecretsError, random_text};
-use crate::tls::internal::ServedPem;
 
 const LIFETIME: Duration = Duration::from_hours(90 * 24);
 /// A member issues itself a new certificate after this time, long before the alert on its expiry.

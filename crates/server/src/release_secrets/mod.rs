@@ -14,10 +14,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kuberaft_client::tls::SecretError;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::authority::{Authority, RENEW_AFTER};
-use crate::tls::SecretError;
 
 /// The copy's name, next to the data directory.
 const COPY: &str = "credentials";

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use kuberaft_client::metrics::Metrics;
+use kuberaft_client::tls::internal::{client_port_of_pem, connector_with};
+use kuberaft_client::tls::{Acceptor, ConnectorSettings, PeerSecrets, PortSettings};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::metrics::Metrics;
-use crate::tls::internal::{client_port_of_pem, connector_with};
-use crate::tls::{Acceptor, ConnectorSettings, PeerSecrets, PortSettings};
 
 const DAY: Duration = Duration::from_hours(24);
 

@@ -21,8 +21,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
-use crate::types::{Condition, Instant, Revision};
+use kuberaft_types::types::{Condition, Instant, Revision};
 use search::SearchResult;
 pub use violation::{Reason, Violation};
 

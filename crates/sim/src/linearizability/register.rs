@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kuberaft_types::types::{Condition, Revision};
 
 use super::{Call, CallOutcome, Operation};
-use crate::types::{Condition, Revision};
 
 /// A value of this key, numbered from 2; [`NONE`] for no value, [`UNREAD`] for all that no read found.
 pub(super) type ValueId = u32;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_types::types::Revision;
+
 use super::{Call, CallOutcome, Operation, Reason, Violation};
-use crate::types::Revision;
 
 /// Checks all known revisions of a history against each other.
 pub(super) fn check(history: &[Operation]) -> Result<(), Violation> {

@@ -4,9 +4,10 @@
 
 use std::collections::HashSet;
 
+use kuberaft_types::types::Condition;
+
 use super::Operation;
 use super::register::{self, NONE, RegisterOperation, RegisterState, UNREAD, ValueId, WriteEffect};
-use crate::types::Condition;
 
 /// What a search found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

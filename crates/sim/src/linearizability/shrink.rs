@@ -1,8 +1,9 @@
 //! Makes a violation readable: the shortest part of a history that still has no explanation.
 
+use kuberaft_types::types::{Condition, Instant, Revision};
+
 use super::search::{SearchResult, search};
 use super::{Call, CallOutcome, Operation};
-use crate::types::{Condition, Instant, Revision};
 
 /// Steps for one try to find the end; a try that takes longer counts as explained, so the part stays longer than need be.
 const CUT_STEPS_MAX: u64 = 200_000;

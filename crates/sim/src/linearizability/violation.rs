@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use kuberaft_types::types::{Condition, Revision};
+
 use super::{Call, CallOutcome, Operation};
-use crate::types::{Condition, Revision};
 
 /// A history that is not what a linearizable store would show.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,11 +1,12 @@
 //! No majority, no leader: terms rise without `PreVote`, and do not with it.
 
+use kuberaft_core::raft::{Message, Observation, RoleName, Signal};
+use kuberaft_types::types::Term;
+
 use super::Scenario;
 use super::narrator::{name, names};
 use super::stage::{Details, NODES, Stage, StoryResult};
-use crate::raft::{Message, Observation, RoleName, Signal};
-use crate::sim::trace::Happening;
-use crate::types::Term;
+use crate::trace::Happening;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "election-1",

@@ -1,12 +1,13 @@
 //! A majority of votes makes a leader.
 
+use kuberaft_core::raft::{Observation, RoleName, VoteAnswer};
+use kuberaft_types::types::Term;
+
 use super::Scenario;
 use super::narrator::{name, names};
 use super::stage::{NODES, Stage, StoryResult};
-use crate::raft::{Observation, RoleName, VoteAnswer};
-use crate::sim::disk::Crash;
-use crate::sim::trace::Happening;
-use crate::types::Term;
+use crate::disk::Crash;
+use crate::trace::Happening;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "election-2",

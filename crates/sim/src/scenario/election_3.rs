@@ -1,11 +1,12 @@
 //! Heartbeats keep the leader.
 
+use kuberaft_core::raft::{Message, Observation, RoleName, Signal};
+use kuberaft_types::types::{Instant, Term};
+
 use super::Scenario;
 use super::narrator::{Beats, name};
 use super::stage::{Details, NODES, Stage, StoryResult};
-use crate::raft::{Message, Observation, RoleName, Signal};
-use crate::sim::trace::Happening;
-use crate::types::{Instant, Term};
+use crate::trace::Happening;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "election-3",

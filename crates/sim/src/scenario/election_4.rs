@@ -1,12 +1,13 @@
 //! A leader that loses its majority steps down.
 
+use kuberaft_core::raft::{Message, Observation, Promise, RoleName, Signal};
+use kuberaft_types::types::{Instant, Term};
+
 use super::Scenario;
 use super::narrator::name;
 use super::stage::{Details, NODES, Stage, StoryResult};
-use crate::raft::{Message, Observation, Promise, RoleName, Signal};
-use crate::sim::clients::Ending;
-use crate::sim::trace::Happening;
-use crate::types::{Instant, Term};
+use crate::clients::Ending;
+use crate::trace::Happening;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "election-4",

@@ -18,11 +18,12 @@ mod tests;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use kuberaft_core::plant::{Plant, Planted};
+pub use playground::PlaygroundScript;
 use stage::{NODES, Stage, StoryResult};
 use story::Story;
 
-use crate::plant::{Plant, Planted};
-use crate::sim::run::panic_message;
+use crate::run::panic_message;
 
 /// A scenario that can be told.
 pub struct Scenario {

@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kuberaft_core::raft::{Message, MessageSummary, Observation, Promise, RoleName, Signal, VoteAnswer};
+use kuberaft_types::types::{Instant, LogIndex, LogPosition, NodeId, Term};
+
 use super::story::{Sent, StepKind};
 use super::words;
-use crate::raft::{Message, MessageSummary, Observation, Promise, RoleName, Signal, VoteAnswer};
-use crate::sim::clients::ClientCall;
-use crate::sim::trace::{Happening, Trace};
-use crate::types::{Instant, LogIndex, LogPosition, NodeId, Term};
+use crate::clients::ClientCall;
+use crate::trace::{Happening, Trace};
 
 /// A step to be.
 pub(super) struct Draft {
@@ -556,7 +557,7 @@ fn addressed(messages: &[Sent], text: &str) -> String {
 fn asked(question: &ClientCall) -> String {
     match question {
         ClientCall::Write(command) => {
-            format!("write {}", words::payload(&crate::raft::Payload::Command(command.encode())))
+            format!("write {}", words::payload(&kuberaft_core::raft::Payload::Command(command.encode())))
         }
         ClientCall::Read { request, .. } => format!("read {}", request.keys.first().escape_ascii()),
     }

@@ -1,12 +1,13 @@
 //! All answer: commit, apply, reply.
 
+use kuberaft_core::raft::{Message, Promise};
+use kuberaft_types::types::LogIndex;
+
 use super::Scenario;
 use super::narrator::{name, names};
 use super::stage::{NODES, Stage, StoryResult};
-use crate::raft::{Message, Promise};
-use crate::sim::clients::{Ending, Token};
-use crate::sim::trace::Happening;
-use crate::types::LogIndex;
+use crate::clients::{Ending, Token};
+use crate::trace::Happening;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replicate-log-1",

@@ -4,7 +4,7 @@ use super::Scenario;
 use super::narrator::name;
 use super::replicate_log_1::{after_heartbeat, answered, check_answer, check_copies, check_order, write};
 use super::stage::{NODES, Stage, StoryResult};
-use crate::sim::disk::Crash;
+use crate::disk::Crash;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replicate-log-2",

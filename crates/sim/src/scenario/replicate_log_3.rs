@@ -1,16 +1,17 @@
 //! Fewer than a majority: no commit.
 
+use kuberaft_core::kv::{OpResult, Row};
+use kuberaft_core::raft::WriteOutcome;
+use kuberaft_types::types::LogIndex;
+
 use super::Scenario;
 use super::narrator::name;
 use super::replicate_log_1::{after_heartbeat, answered, write};
 use super::stage::{NODES, Stage, StoryResult};
-use crate::kv::{OpResult, Row};
-use crate::raft::WriteOutcome;
-use crate::sim::clients::Ending;
-use crate::sim::cluster::Cluster;
-use crate::sim::disk::Crash;
-use crate::sim::trace::Happening;
-use crate::types::LogIndex;
+use crate::clients::Ending;
+use crate::cluster::Cluster;
+use crate::disk::Crash;
+use crate::trace::Happening;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replicate-log-3",

@@ -1,13 +1,14 @@
 //! The stage: drives a cluster, has what happens told, and checks what must be so.
 
+use kuberaft_core::plant::Planted;
+use kuberaft_core::raft::RoleName;
+use kuberaft_types::types::{Instant, LogIndex, Term};
+
 use super::narrator::{Draft, Narrator, name, names};
 use super::story::{NodeState, Sent, Step, StepKind, Story};
-use crate::plant::Planted;
-use crate::raft::RoleName;
-use crate::sim::cluster::Cluster;
-use crate::sim::setup::Setup;
-use crate::sim::trace::Happening;
-use crate::types::{Instant, LogIndex, Term};
+use crate::cluster::Cluster;
+use crate::setup::Setup;
+use crate::trace::Happening;
 
 /// A check did not hold; the story says which.
 #[derive(Debug)]

@@ -1,8 +1,9 @@
 //! Every scenario goes as told for many seeds, and fails when what it shows is not so.
 
+use kuberaft_core::plant::Planted;
+
 use super::SCENARIOS;
 use super::story::{StepKind, Story};
-use crate::plant::Planted;
 
 fn failure(story: &Story) -> String {
     let last = story.steps.last().map_or_default(|step| step.text.clone());
@@ -91,8 +92,9 @@ fn another_seed_tells_the_same_story_at_other_times() {
 
 #[cfg(feature = "planted-bugs")]
 mod planted {
+    use kuberaft_core::plant::Plant;
+
     use super::*;
-    use crate::plant::Plant;
 
     fn check(plant: Plant, name: &str, part: &str) {
         for seed in 0..5 {

@@ -1,9 +1,10 @@
 //! Raft's messages and entries in plain words.
 
-use crate::kv::{Action, Command, Op};
-use crate::raft::{Append, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
-use crate::sim::clients::Ending;
-use crate::types::LogPosition;
+use kuberaft_core::kv::{Action, Command, Op};
+use kuberaft_core::raft::{Append, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
+use kuberaft_types::types::LogPosition;
+
+use crate::clients::Ending;
 
 /// Stands for the receivers in a sentence about a message. They are known only once all copies of it are sent.
 pub(super) const RECEIVERS: &str = "<receivers>";

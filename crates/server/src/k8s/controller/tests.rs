@@ -2,14 +2,14 @@
 
 use std::sync::Mutex;
 
+use kuberaft_core::membership::{AdminFuture, Administrator, RemovedBy};
+use kuberaft_node::driver::{Configuration, Member, MemoryReplica, PeerStatus};
+use kuberaft_node::service::{ServiceSettings, nobody};
 use serde_json::json;
 
 use super::*;
-use crate::driver::{Configuration, Member, MemoryReplica, PeerStatus};
 use crate::k8s::api_server::{ApiServer, Fault};
 use crate::k8s::tests::{eventually, kube, latch, pod, role, settings, stateful_set};
-use crate::membership::{AdminFuture, Administrator, RemovedBy};
-use crate::service::{ServiceSettings, nobody};
 
 const OWN: ClusterId = ClusterId(7);
 

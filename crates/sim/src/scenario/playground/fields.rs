@@ -1,6 +1,7 @@
 //! The fields of a message, by their names in figure 2 of the Raft paper.
 
-use crate::raft::{Append, Message, Promise, Signal};
+use kuberaft_core::raft::{Append, Message, Promise, Signal};
+
 use crate::scenario::words;
 
 /// Names and values, in the order in which they are shown.

@@ -12,19 +12,20 @@ mod tests;
 
 use std::ops::Range;
 
-use super::narrator::{Draft, Narrator, name};
-use super::stage::new_cluster;
-use super::story::StepKind;
-use crate::plant::Planted;
-use crate::raft::RoleName;
-use crate::sim::cluster::Cluster;
-use crate::sim::disk::Crash;
-use crate::sim::trace::Happening;
-use crate::types::Instant;
 use fields::fields_of;
+use kuberaft_core::plant::Planted;
+use kuberaft_core::raft::RoleName;
+use kuberaft_types::types::Instant;
 use recording::{EventWeight, MessageFlight, NodeTracks, Recording, ShownElection, ShownNode, ToldEvent};
 pub use script::PlaygroundScript;
 use script::{LearnerAction, RUN_MICROS_MAX};
+
+use super::narrator::{Draft, Narrator, name};
+use super::stage::new_cluster;
+use super::story::StepKind;
+use crate::cluster::Cluster;
+use crate::disk::Crash;
+use crate::trace::Happening;
 
 /// A hundred times that of a data centre, so that messages and timers can be seen at the same speed.
 const DELAY_MICROS: u64 = 15_000;

@@ -1,11 +1,12 @@
 //! Actions on the whole cluster, which would take the learner many clicks: a split vote, a partition, and healing.
 
+use kuberaft_core::raft::RoleName;
+use kuberaft_types::types::Term;
+
 use super::Playground;
 use super::recording::EventWeight;
-use crate::raft::RoleName;
+use crate::disk::Crash;
 use crate::scenario::narrator::names;
-use crate::sim::disk::Crash;
-use crate::types::Term;
 
 /// Longer than a flush: a candidate starts no other election until its own vote is on disk.
 const ROUND_MICROS: u64 = 1_000;

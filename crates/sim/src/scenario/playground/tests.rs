@@ -1,8 +1,9 @@
 //! Runs of the playground: random ones, replays, and the limits.
 
+use kuberaft_core::random::Random;
+
 use super::script::ACTIONS_MAX;
 use super::*;
-use crate::random::Random;
 use crate::scenario::SCENARIOS;
 
 fn record(actions: &str, until: u64) -> Recording {

@@ -1,0 +1,39 @@
+//! A read index needs a quorum that has spoken to the leader since the question (thesis, 6.4). A stale read shows the lack of
+//! one only after a rare partition, so this checks the messages themselves.
+
+use std::collections::BTreeMap;
+
+use kuberaft_core::raft::{Message, Signal};
+use kuberaft_types::types::{NodeId, ReadId};
+
+use super::{CheckResult, Invariants, broken};
+
+/// Times are counts of all messages so far.
+#[derive(Default)]
+pub(super) struct ReadEvidence {
+    now: u64,
+    /// By sender and receiver.
+    last_sent: BTreeMap<(NodeId, NodeId), u64>,
+    asked: BTreeMap<(NodeId, ReadId), u64>,
+}
+
+impl Invariants {
+    /// Takes each message of a cluster without leader leases.
+    pub(crate) fn check_read_quorum(&mut self, node: usize, to: NodeId, message: &Message) -> CheckResult {
+        let from = self.ids[node];
+        let reads = &mut self.reads;
+        reads.now += 1;
+        reads.last_sent.insert((from, to), reads.now);
+        if let Message::Signal(Signal::ReadIndex { id }) = message {
+            reads.asked.insert((from, *id), reads.now);
+        }
+        let Message::Signal(Signal::ReadIndexAt { id, .. }) = message else { return Ok(()) };
+        let Some(asked) = reads.asked.remove(&(to, *id)) else { return Ok(()) };
+        let has_spoken = |id| id == from || reads.last_sent.get(&(id, from)).is_some_and(|at| *at >= asked);
+        // The turn that has confirmed the read may have changed the members afterwards.
+        if self.nodes[node].memory.configurations.iter().any(|(_, members)| members.has_quorum(has_spoken)) {
+            return Ok(());
+        }
+        broken("a read has a quorum", format!("n{} confirms a read of n{} without one", node + 1, to.0))
+    }
+}
