@@ -4,8 +4,6 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 
-use kuberaft_server::config::EtcdExtras;
-
 use super::CliError;
 
 pub(super) struct LogOutputs {
@@ -15,22 +13,22 @@ pub(super) struct LogOutputs {
 }
 
 impl LogOutputs {
-    pub(super) fn open(settings: &EtcdExtras) -> Result<Self, CliError> {
+    pub(super) fn open(settings: &kuberaft_server::config::LogSettings) -> Result<Self, CliError> {
         let open = |path: &PathBuf| {
             let opened = OpenOptions::new().create(true).append(true).open(path);
             opened.map_err(|error| {
                 CliError::Failed(format!("--log-outputs: cannot open {}: {error}", path.display()))
             })
         };
-        let (stream, is_terminal): (Box<dyn Write + Send>, bool) = if settings.logs_to_stdout {
+        let (stream, is_terminal): (Box<dyn Write + Send>, bool) = if settings.to_stdout {
             (Box::new(io::stdout()), io::stdout().is_terminal())
         } else {
             (Box::new(io::stderr()), io::stderr().is_terminal())
         };
         Ok(Self {
-            stream: (!settings.logs_to_files_only).then_some(stream),
+            stream: (!settings.to_files_only).then_some(stream),
             is_terminal,
-            files: settings.log_files.iter().map(open).collect::<Result<_, _>>()?,
+            files: settings.files.iter().map(open).collect::<Result<_, _>>()?,
         })
     }
 

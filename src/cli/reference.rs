@@ -169,7 +169,7 @@ fn limits() -> String {
     ] {
         writeln!(page, "| {resource} | {} |", HumanCount(maximum)).unwrap();
     }
-    let tables = kuberaft_node::service::internal::limits_table();
+    let tables = kuberaft_node::service::limits_table();
     let (resources, reserves) = tables.split_once("\n\n").unwrap();
     page + &HOLDING
         .replace("{table}", resources)

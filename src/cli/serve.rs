@@ -55,7 +55,7 @@ pub(super) fn run(config: &NodeSettings, mut notices: Notices, program: Program)
     if let Some(parent) = config.exit_with_parent {
         follow_parent(parent)?;
     }
-    let lines = init_logging(&config.log, LogOutputs::open(&config.extras)?)?;
+    let lines = init_logging(&config.log, LogOutputs::open(&config.log)?)?;
     for remark in &notices.remarks {
         tracing::info!("{remark}");
     }

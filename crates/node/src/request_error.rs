@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use kuberaft_core::kv::access::AccessError;
+use kuberaft_core::kv::internal::SubmitError;
+use kuberaft_core::kv::{RevisionError, TxnError};
+use kuberaft_core::membership::{AdminError, AdminReason};
+use kuberaft_runtime::internal::driver::{Refusal, RefusalReason, WriteOutcome};
+
 use crate::credentials::Busy;
-use crate::driver::{Refusal, RefusalReason, WriteOutcome};
-use crate::kv::access::AccessError;
-use crate::kv::internal::SubmitError;
-use crate::kv::{RevisionError, TxnError};
-use crate::membership::{AdminError, AdminReason};
 
 /// When a request may be sent again that failed for a reason that passes.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -18,36 +19,13 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[error("{detail}")]
 pub struct RequestError {
     /// For programs.
-    pub failure: RequestFailure,
+    pub code: ErrorCode,
     /// Whether the request may still take effect.
     pub outcome: WriteOutcome,
     /// After which time the same request may succeed; `None`: waiting alone does not help.
     pub retry_after: Option<Duration>,
     /// For people.
     pub detail: Cow<'static, str>,
-}
-
-/// What has kept a request from being done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestFailure {
-    /// Access control.
-    Denied(AccessError),
-    /// Anything else.
-    Failed(ErrorCode),
-    /// A stored value cannot be read at this member.
-    Unreadable,
-    /// A follower cannot serve it together with its source.
-    Source,
-    /// A follower has already forwarded a write with this idempotency key.
-    Forwarded,
-    /// An earlier attempt has applied the transaction, and its reads cannot be repeated.
-    ReadsGone,
-    /// An earlier attempt may have been applied, and its outcome is gone. This one was not applied.
-    Forgotten,
-    /// This member cannot serve, and others can.
-    Unfit,
-    /// The same, for a write of which nothing was done.
-    WriteTurnedAway,
 }
 
 /// What kind of error it is. Each protocol has its own names and numbers for them.
@@ -93,6 +71,34 @@ pub enum ErrorCode {
     ClusterVersion,
     /// A change of members or leaders was refused.
     Administration(AdminReason),
+    /// Access control has refused it.
+    Denied(AccessError),
+    /// A stored value cannot be read at this member.
+    Unreadable,
+    /// A follower cannot serve it together with its source.
+    Source,
+    /// A follower has already forwarded a write with this idempotency key.
+    Forwarded,
+    /// An earlier attempt has applied the transaction, and its reads cannot be repeated.
+    ReadsGone,
+    /// An earlier attempt may have been applied, and its outcome is gone. This one was not applied.
+    Forgotten,
+    /// This member cannot serve, and others can.
+    Unfit,
+    /// The same, for a write of which nothing was done.
+    WriteTurnedAway,
+}
+
+impl ErrorCode {
+    /// Returns the code that a denial shares with other errors, such as `Forbidden` or `NoSpace`. Other codes stay as they are.
+    pub(crate) fn general(self) -> Self {
+        if let Self::Denied(refusal) = self { code_of(refusal) } else { self }
+    }
+
+    /// Returns whether this member does not serve now, so that the client should try another.
+    pub(crate) fn needs_other_member(self) -> bool {
+        matches!(self, Self::NoLeader | Self::Unfit | Self::WriteTurnedAway)
+    }
 }
 
 impl RequestError {
@@ -112,6 +118,10 @@ impl RequestError {
             | ErrorCode::LeaseNotFound
             | ErrorCode::LeaseExists
             | ErrorCode::IdempotencyConflict
+            | ErrorCode::Unreadable
+            | ErrorCode::Forwarded
+            | ErrorCode::ReadsGone
+            | ErrorCode::Forgotten
             | ErrorCode::Timeout => false,
             ErrorCode::Administration(reason) => matches!(
                 reason,
@@ -123,34 +133,13 @@ impl RequestError {
             _ => true,
         };
         let retry_after = passes.then_some(RETRY_AFTER);
-        Self {
-            failure: RequestFailure::Failed(code),
-            outcome: WriteOutcome::NotApplied,
-            retry_after,
-            detail: detail.into(),
-        }
-    }
-
-    /// Returns the kind of error. Many denials share one.
-    #[must_use]
-    pub fn code(&self) -> ErrorCode {
-        match self.failure {
-            RequestFailure::Denied(refusal) => code_of(refusal),
-            RequestFailure::Failed(code) => code,
-            RequestFailure::ReadsGone | RequestFailure::Forgotten => ErrorCode::Compacted,
-            // Released clients go on to the next member after this code.
-            RequestFailure::Unfit | RequestFailure::WriteTurnedAway => ErrorCode::NoLeader,
-            // The nearest of the released codes. No released function meets a stub or a source.
-            RequestFailure::Unreadable | RequestFailure::Source | RequestFailure::Forwarded => {
-                ErrorCode::Timeout
-            }
-        }
+        Self { code, outcome: WriteOutcome::NotApplied, retry_after, detail: detail.into() }
     }
 
     /// Returns whether access control has refused the request.
     #[must_use]
     pub fn is_denial(&self) -> bool {
-        matches!(self.failure, RequestFailure::Denied(_))
+        matches!(self.code, ErrorCode::Denied(_))
     }
 
     /// A write was carried out, but no memory for its answer became free in time. Its client must not hear "overloaded",
@@ -169,8 +158,7 @@ impl RequestError {
 
     /// Adds the `missing` permission, if this refuses the request for the lack of one.
     pub(crate) fn naming_permission(self, missing: impl FnOnce() -> Option<String>) -> Self {
-        match (self.failure == RequestFailure::Denied(AccessError::PermissionDenied)).then(missing).flatten()
-        {
+        match (self.code == ErrorCode::Denied(AccessError::PermissionDenied)).then(missing).flatten() {
             Some(missing) => Self { detail: format!("{self}: it needs {missing}").into(), ..self },
             None => self,
         }
@@ -240,7 +228,7 @@ impl From<AccessError> for RequestError {
         let error = Self::new(code_of(refusal), refusal.to_string());
         // Waiting does not lift a tenant's quota.
         let retry_after = error.retry_after.filter(|_| code_of(refusal) != ErrorCode::NoSpace);
-        Self { failure: RequestFailure::Denied(refusal), retry_after, ..error }
+        Self { code: ErrorCode::Denied(refusal), retry_after, ..error }
     }
 }
 
@@ -280,15 +268,11 @@ impl From<SubmitError> for RequestError {
         match error {
             SubmitError::Denied { refusal, .. } => refusal.into(),
             SubmitError::Txn(error) => error.into(),
-            SubmitError::Forgotten => Self {
-                failure: RequestFailure::Forgotten,
-                ..Self::new(ErrorCode::Compacted, error.to_string())
-            },
+            SubmitError::Forgotten => Self::new(ErrorCode::Forgotten, error.to_string()),
             SubmitError::ReadsGone { .. } => Self {
-                failure: RequestFailure::ReadsGone,
                 // It must not count as "not applied", which would invite a new attempt.
                 outcome: WriteOutcome::Unknown,
-                ..Self::new(ErrorCode::Compacted, error.to_string())
+                ..Self::new(ErrorCode::ReadsGone, error.to_string())
             },
         }
     }

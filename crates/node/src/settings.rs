@@ -3,42 +3,57 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use kuberaft_types::types::FeatureLevel;
 
-use crate::types::FeatureLevel;
+/// Operations that a transaction may have, as in etcd.
+pub const TXN_OPS_MAX: usize = 128;
 
 /// Limits and times of requests. All limits are inclusive: exactly at the limit is accepted.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ServiceSettings {
-    /// Longest a request may take; a client can only shorten it. Default 5 s.
+    /// Longest a request may take; a client can only shorten it.
     pub request_timeout: Duration,
-    /// A request that takes as long is logged. Default 1 s.
+    /// A request that takes as long is logged.
     pub slow_request: Duration,
-    /// Bytes of a key. Default 4 KiB.
+    /// Bytes of a key.
     pub key_bytes_max: usize,
-    /// Bytes of a value. Default 1.5 MiB.
+    /// Bytes of a value.
     pub value_bytes_max: usize,
-    /// Bytes of a whole request. Default 2 MiB.
+    /// Bytes of a whole request.
     pub request_bytes_max: usize,
     /// Memory for bodies of requests that are in progress, in bytes: one waits for its share before it is read, and is
-    /// refused if there is none before its deadline. Default 16 MiB.
+    /// refused if there is none before its deadline.
     pub request_memory_bytes: usize,
-    /// The same for answers with large values, until clients have taken them. Default 32 MiB.
+    /// The same for answers with large values, until clients have taken them.
     pub answer_memory_bytes: usize,
     /// Whether members connect to each other under TLS.
     pub has_peer_tls: bool,
-    /// Where requests of administrators are taken from. Default: from loopback.
+    /// Where requests of administrators are taken from.
     pub admin_access: AdminAccess,
-    /// Time over which a snapshot's pace is averaged before it counts as slow. Default one minute.
+    /// Time over which a snapshot's pace is averaged before it counts as slow.
     pub snapshot_pace_time: Duration,
-    /// A watcher of the etcd v3 API that asked for it hears after this time without changes how far it is. Default ten
-    /// minutes.
+    /// A watcher of the etcd v3 API that asked for it hears after this time without changes how far it is.
     pub watch_progress_interval: Duration,
-    /// The version of etcd whose API this is. Clients decide by it what they may ask for. Default 3.6.0.
+    /// The version of etcd whose API this is. Clients decide by it what they may ask for.
     pub etcd_version: String,
     /// The highest feature level that this node's program understands; shown, not used.
     pub feature_level: FeatureLevel,
-    /// A node further behind the commit index than this is not ready. Entries, default 5,000.
+    /// A node further behind the commit index than this is not ready. In entries.
     pub ready_lag_entries_max: u64,
+    /// Compares of a transaction, and operations in each of its branches.
+    pub txn_ops_max: usize,
+    /// etcd's API adds or removes a voter only if the voters that have been connected for this long would be a majority
+    /// afterwards. `None`: the present voters need a majority.
+    pub settle_time: Option<Duration>,
+    /// Hash the store at each compaction, as etcd does, and return that from `HashKV`. It reads every key.
+    pub hashes_compactions: bool,
+    /// Without a quorum, etcd's `Snapshot` sends this member's own state, as etcd does, instead of failing.
+    pub sends_local_snapshot: bool,
+    /// Calls of etcd's API wait until the node has been ready once, and no state from before the start is trusted.
+    pub waits_until_ready: bool,
+    /// Large values of new writes are compressed, once the feature level allows it.
+    pub compresses: bool,
 }
 
 impl Default for ServiceSettings {
@@ -58,6 +73,12 @@ impl Default for ServiceSettings {
             etcd_version: "3.6.0".into(),
             feature_level: FeatureLevel(0),
             ready_lag_entries_max: 5_000,
+            txn_ops_max: TXN_OPS_MAX,
+            settle_time: None,
+            hashes_compactions: false,
+            sends_local_snapshot: false,
+            waits_until_ready: false,
+            compresses: true,
         }
     }
 }

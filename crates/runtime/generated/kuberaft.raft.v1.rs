@@ -696,7 +696,7 @@ pub struct SnapshotChunk {
     /// From 0.
     #[prost(uint64, tag = "3")]
     pub number: u64,
-    /// Whole records, one after the other; see crates/replica/src/replica/snapshot/records.rs.
+    /// Whole records, one after the other; see crates/replica/src/parts/snapshot.
     #[prost(bytes = "bytes", tag = "4")]
     pub records: ::prost::bytes::Bytes,
     /// CRC32C of id and number, both little-endian, and records.

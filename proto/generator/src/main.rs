@@ -4,7 +4,6 @@
 
 use std::error::Error;
 use std::fs;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 type Outcome = Result<(), Box<dyn Error>>;
@@ -64,29 +63,14 @@ fn etcd_api(out: &Path) -> Outcome {
     let mut etcd = protox::Compiler::new([in_repository("proto/etcd")])?;
     etcd.include_imports(true).open_files(["rpc.proto", "lock.proto", "election.proto"])?;
     fs::write(out.join("etcd.bin"), etcd.encode_file_descriptor_set())?;
-    let services = out.join("etcdserverpb.rs");
-    let generate = |has_stubs| {
-        builder(out)
-            .generate_default_stubs(has_stubs)
-            // etcd's database holds these messages too, so `kuberaft-backup` has them.
-            .extern_path(".mvccpb", "crate::etcd::mvccpb")
-            .extern_path(".authpb", "crate::etcd::authpb")
-            .skip_debug(SECRET)
-            .compile_fds(etcd.file_descriptor_set())?;
-        fs::read_to_string(&services)
-    };
-    // The trait `Auth` was released with two methods, so the others need defaults. For the other services, defaults would
-    // remove the released types of their streams.
-    let with_stubs = generate(true)?;
-    let mut code = generate(false)?;
-    let [stubs, plain] = [&with_stubs, &code].map(|code| auth_server(code).ok_or("no module auth_server"));
-    code.replace_range(plain?, &with_stubs[stubs?]);
-    Ok(fs::write(services, code)?)
-}
-
-fn auth_server(code: &str) -> Option<Range<usize>> {
-    let start = code.find("\npub mod auth_server {")?;
-    Some(start..start + code[start..].find("\n}")?)
+    Ok(builder(out)
+        // `api/grpc` routes the calls itself.
+        .build_server(false)
+        // etcd's database holds these messages too, so `kuberaft-backup` has them.
+        .extern_path(".mvccpb", "crate::etcd::mvccpb")
+        .extern_path(".authpb", "crate::etcd::authpb")
+        .skip_debug(SECRET)
+        .compile_fds(etcd.file_descriptor_set())?)
 }
 
 #[cfg(test)]

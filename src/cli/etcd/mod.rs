@@ -16,9 +16,9 @@ use given::GivenFlags;
 use kuberaft_backup::internal::RestoreError;
 use kuberaft_core::membership::InitialMember;
 use kuberaft_node::api::http::AllowedHost;
-use kuberaft_node::transport::internal::dialled;
 use kuberaft_replica::storage::internal::{Marker, find_log, refuse_lost_data};
 use kuberaft_replica::storage::{DataDir, StorageError};
+use kuberaft_runtime::internal::transport::internal::dialled;
 use kuberaft_server::config::{ListenPlace, NodeSettings};
 use kuberaft_server::lifecycle::Program;
 use kuberaft_server::recovery::{PeerSources, Presence, RecoveryError, RecoveryTarget, survey};
@@ -93,10 +93,10 @@ pub(super) fn etcd(flags: &EtcdFlags, own_arena: Option<fn()>) -> Result<(), Cli
     let mut notices = Notices::default();
     let Start { mut config, forces_new_cluster } =
         flags.start(&std::env::vars_os().collect::<Vec<_>>(), &mut notices)?;
-    config.extras.marks_member = true;
+    config.marks_member = true;
     // etcd's installers rely on its default, `--initial-cluster-state=new`.
     let may_form_cluster = *config.may_form_cluster.get_or_insert(true);
-    if let Some(wal_dir) = &config.extras.wal_dir {
+    if let Some(wal_dir) = &config.wal_dir {
         find_log(&config.data_dir, wal_dir)?;
         if may_form_cluster {
             refuse_lost_data(&config.data_dir, wal_dir)?;
@@ -134,7 +134,7 @@ fn version() -> String {
 /// `kuberaft recover`, unless this member is alone already and keeps its name: the flag is often left on for further starts.
 fn force_new_cluster(config: &NodeSettings, notices: &mut Notices) -> Result<(), CliError> {
     let listed = config
-        .extras
+        .ports
         .listed_urls
         .iter()
         .map(|(name, url)| InitialMember { name: name.to_string(), address: dialled(url) });
@@ -204,8 +204,8 @@ impl EtcdFlags {
         notices.warnings.extend(warnings);
         let mut config = builder.build(variable).map_err(|error| spelling::rejected(&error))?;
         // etcd's default comes last, because the hosts of all sources add up.
-        if config.clients.allowed_hosts.is_empty() {
-            config.clients.allowed_hosts.push(AllowedHost::Any);
+        if config.allowed_hosts.is_empty() {
+            config.allowed_hosts.push(AllowedHost::Any);
         }
         // The variables of `serve` can turn on TLS among members, too.
         if let (Some(wanted_by), None) = (wants_peer_tls, &config.tls.peer) {
@@ -214,14 +214,14 @@ impl EtcdFlags {
                  --peer-trusted-ca-file, or KUBERAFT_PEER_SECRET_FILE"
             )));
         }
-        if config.extras.peer_identity.is_some() && config.tls.peer.is_some() {
+        if config.ports.peer_identity.is_some() && config.tls.peer.is_some() {
             return Err(CliError::Usage(
                 "--peer-cert-file and a KUBERAFT_PEER_ variable both set up peer TLS: use one of them".into(),
             ));
         }
-        let is_mutual = config.tls.peer.is_some() || matches!(config.extras.peer_identity, Some((_, true)));
+        let is_mutual = config.tls.peer.is_some() || matches!(config.ports.peer_identity, Some((_, true)));
         let further = config
-            .extras
+            .ports
             .peer_listeners
             .iter()
             .filter_map(|place| if let ListenPlace::Tcp(address) = place { Some(address) } else { None });

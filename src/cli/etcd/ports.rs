@@ -118,7 +118,7 @@ impl Translation<'_> {
                 Some(known) if known.0.is_tls == url.0.is_tls => {}
                 Some(known) => {
                     known.0.is_tls = true;
-                    self.builder.node.extras.also_plain.push(url.0.place);
+                    self.builder.node.ports.also_plain.push(url.0.place);
                 }
                 None => places.push(url),
             }
@@ -169,7 +169,7 @@ impl Translation<'_> {
         if let Some(first) = told.iter().filter_map(Url::dialled).find(|address| address.port != 0) {
             self.set(Setting::AdvertiseClientAddr, first, |s, a| s.advertise_client_addr = Some(a));
         }
-        self.builder.node.extras.urls.client = told.iter().map(Url::advertised).collect();
+        self.builder.node.ports.urls.client = told.iter().map(Url::advertised).collect();
         let mut metrics = self.urls("listen-metrics-urls")?;
         if !has_tls && metrics.iter().any(|url| url.0.is_tls) {
             return Err(usage("--listen-metrics-urls can use TLS only if one of --listen-client-urls does"));
@@ -178,7 +178,7 @@ impl Translation<'_> {
         if let Some(first) = first.and_then(|at| metrics.remove(at).tcp().cloned()) {
             self.set(Setting::OpsAddr, first, |s, a| s.node.ops_addr = Some(a));
         }
-        self.builder.node.extras.ops_listeners = metrics.into_iter().map(|url| url.0).collect();
+        self.builder.node.ports.ops_listeners = metrics.into_iter().map(|url| url.0).collect();
         Ok(())
     }
 
@@ -187,8 +187,8 @@ impl Translation<'_> {
         if listening.iter().any(|url| url.0.is_tls != listening[0].0.is_tls) {
             return Err(usage("--listen-peer-urls must all use TLS, or none of them"));
         }
-        self.builder.node.extras.peer_listeners = listening.iter().map(|url| url.0.place.clone()).collect();
-        self.builder.node.extras.reuses_ports = self.given.is("socket-reuse-port", "true");
+        self.builder.node.ports.peer_listeners = listening.iter().map(|url| url.0.place.clone()).collect();
+        self.builder.node.ports.reuses_ports = self.given.is("socket-reuse-port", "true");
         let address = listening.iter().find_map(Url::tcp).cloned().unwrap_or_else(|| localhost(2380));
         self.set(Setting::PeerAddr, address, |s, a| s.node.peer_addr = a);
         let mut is_tls = listening.iter().chain(&told).any(|url| url.0.is_tls);
@@ -215,13 +215,13 @@ impl Translation<'_> {
     }
 
     fn advertise_to_peers(&mut self, told: &[Url]) -> Result<(), CliError> {
-        let extras = &mut self.builder.node.extras;
-        extras.urls.peer = told.iter().map(Url::advertised).collect();
-        if !extras.urls.fits() {
+        let ports = &mut self.builder.node.ports;
+        ports.urls.peer = told.iter().map(Url::advertised).collect();
+        if !ports.urls.fits() {
             return Err(usage("the advertised URLs take more than 8 KiB"));
         }
         // `MemberAdd` has reserved the URL that comes first in the list of members.
-        let listed = extras
+        let listed = ports
             .listed_urls
             .iter()
             .filter_map(|(_, listed)| told.iter().find(|url| url.advertised() == *listed));
@@ -245,7 +245,7 @@ impl Translation<'_> {
             let name: Name = name.parse().map_err(|error| given.invalid(error))?;
             let url: Url = url.parse().map_err(|error| given.invalid(error))?;
             is_tls |= url.0.is_tls;
-            let listed = &mut self.builder.node.extras.listed_urls;
+            let listed = &mut self.builder.node.ports.listed_urls;
             if listed.iter().any(|(_, other)| *other == url.advertised()) {
                 return Err(given.invalid(format!("{} is listed twice", url.advertised())));
             }
@@ -291,7 +291,7 @@ impl Translation<'_> {
                 .iter()
                 .any(|name| given.get(name).is_some());
             let is_mutual = restricts || demand("peer-client-cert-auth").is_some();
-            self.builder.node.extras.peer_identity = Some((IdentitySettings { cert, key }, is_mutual));
+            self.builder.node.ports.peer_identity = Some((IdentitySettings { cert, key }, is_mutual));
             self.warnings
                 .push("without --peer-trusted-ca-file, peers are verified with the system's CAs".into());
             self.wants_peer_tls = None;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Parser;
-use kuberaft_server::config::{Setting, load_settings, parse_flags};
+use kuberaft_server::config::{LogSettings, PortOptions, Setting, load_settings, parse_flags};
 
 use super::super::{Cli, CliCommand};
 use super::table::{PROTECTIONS, Support};
@@ -34,11 +34,25 @@ fn assert_means(line: &str, serve_flags: &str) {
     let flags = parse_flags(words.map(Into::into).collect(), None).unwrap();
     let found = start(line).unwrap().0.config;
     let mut expected = NodeSettings {
-        rules: found.rules,
-        extras: found.extras.clone(),
+        wal_dir: found.wal_dir.clone(),
+        marks_member: found.marks_member,
         exits_when_removed: true,
         has_long_keys: true,
         ..load_settings(&flags, |_| None).unwrap()
+    };
+    expected.service.settle_time = found.service.settle_time;
+    expected.service.hashes_compactions = true;
+    expected.service.sends_local_snapshot = true;
+    expected.service.waits_until_ready = true;
+    expected.log =
+        LogSettings { format: expected.log.format, level: expected.log.level, ..found.log.clone() };
+    expected.ports = PortOptions {
+        peer_listeners: found.ports.peer_listeners.clone(),
+        urls: found.ports.urls.clone(),
+        listed_urls: found.ports.listed_urls.clone(),
+        peer_identity: found.ports.peer_identity.clone(),
+        ops_listeners: found.ports.ops_listeners.clone(),
+        ..expected.ports
     };
     // etcd's default allows a peer port off loopback, and nothing more.
     expected.ports.has_open_peer_port = false;
@@ -387,7 +401,7 @@ fn the_defaults_of_etcd_rank_between_the_variables_and_the_file_of_serve() {
     std::fs::write(&file, "election-timeout = '4s'\nrequest-timeout = '6s'").unwrap();
     let seconds = |line: &str| {
         let config = start(&format!("KUBERAFT_CONFIG={} {line}", file.path().display())).unwrap().0.config;
-        [config.raft.election_timeout, config.request_timeout].map(|timeout| timeout.as_secs())
+        [config.raft.election_timeout, config.service.request_timeout].map(|timeout| timeout.as_secs())
     };
     assert_eq!(seconds("etcd"), [1, 6]);
     assert_eq!(seconds("KUBERAFT_ELECTION_TIMEOUT=3s etcd"), [3, 6]);

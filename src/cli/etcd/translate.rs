@@ -8,7 +8,6 @@ use std::time::Duration;
 use kuberaft_client::types::Name;
 use kuberaft_node::credentials::BCRYPT_COSTS;
 use kuberaft_node::service::AdminAccess;
-use kuberaft_node::service::internal::wait_until_ready;
 use kuberaft_server::config::{CompactionMode, LogFormat, Setting, SettingsBuilder, Size, Span};
 
 use super::given::{GivenFlags, GivenValue};
@@ -68,8 +67,8 @@ impl<'a> Translation<'a> {
         // These two of etcd's defaults open the node, so they are not claimed: the TOML file of `serve` can close it.
         builder.allows_insecure_peers = true;
         builder.is_etcd = true;
-        builder.node.clients.admin_access = AdminAccess::Network;
-        wait_until_ready(&mut builder.node.rules);
+        builder.node.service.admin_access = AdminAccess::Network;
+        builder.node.service.waits_until_ready = true;
         let mut translation =
             Self { given, builder, warnings: Vec::new(), wants_peer_tls: None, values: Vec::new() };
         translation.process()?;
@@ -155,12 +154,11 @@ impl<'a> Translation<'a> {
             .list("log-outputs")
             .into_iter()
             .partition(|output| LOG_STREAMS.contains(&output.as_str()));
-        let extras = &mut self.builder.node.extras;
-        extras.wal_dir = self.given.get("wal-dir").map(|given| given.value.clone().into());
-        extras.logs_to_stdout =
-            !streams.is_empty() && streams.iter().all(|stream| stream.ends_with("stdout"));
-        extras.logs_to_files_only = streams.is_empty() && !files.is_empty();
-        extras.log_files = files.iter().map(|file| file.trim_start_matches("file://").into()).collect();
+        let node = &mut self.builder.node;
+        node.wal_dir = self.given.get("wal-dir").map(|given| given.value.clone().into());
+        node.log.to_stdout = !streams.is_empty() && streams.iter().all(|stream| stream.ends_with("stdout"));
+        node.log.to_files_only = streams.is_empty() && !files.is_empty();
+        node.log.files = files.iter().map(|file| file.trim_start_matches("file://").into()).collect();
         self.pass_on(Setting::AllowedHosts)
     }
 
@@ -179,9 +177,9 @@ impl<'a> Translation<'a> {
         // For the first two, zero stands for the default.
         let with_units: [(Setting, bool, Store<Span>); 4] = [
             (Setting::WatchProgressInterval, false, |s, span| {
-                s.node.clients.watch_progress_interval = span.0;
+                s.node.service.watch_progress_interval = span.0;
             }),
-            (Setting::SlowRequest, false, |s, span| s.node.clients.slow_request = span.0),
+            (Setting::SlowRequest, false, |s, span| s.node.service.slow_request = span.0),
             (Setting::KeepaliveInterval, true, |s, span| s.node.connections.keepalive_interval = span.0),
             (Setting::KeepaliveTimeout, true, |s, span| s.node.connections.keepalive_timeout = span.0),
         ];
@@ -243,17 +241,17 @@ impl<'a> Translation<'a> {
         }
         if let Some(count) = self.parsed::<usize>("max-txn-ops")? {
             let count = self.at_most("max-txn-ops", count, TXN_OPS_MAX);
-            self.set(Setting::TxnOpsMax, count, |s, count| s.node.rules.txn_ops_max = count);
+            self.set(Setting::TxnOpsMax, count, |s, count| s.node.service.txn_ops_max = count);
         }
-        self.builder.node.rules.hashes_compactions = true;
-        self.builder.node.rules.sends_local_snapshot = true;
-        self.builder.node.rules.settle_time =
+        self.builder.node.service.hashes_compactions = true;
+        self.builder.node.service.sends_local_snapshot = true;
+        self.builder.node.service.settle_time =
             (!self.given.is("strict-reconfig-check", "false")).then_some(SETTLE_TIME);
         if let Some(size) = self.parsed::<Size>("max-request-bytes")? {
             let size = Size(self.at_most("max-request-bytes", size.0, REQUEST_BYTES_MAX));
-            self.set(Setting::ValueBytesMax, size, |s, size| s.node.limits.value_bytes_max = size.0);
+            self.set(Setting::ValueBytesMax, size, |s, size| s.node.service.value_bytes_max = size.0);
             let request = Size(size.0.saturating_add(AROUND_REQUEST_BYTES));
-            self.set(Setting::RequestBytesMax, request, |s, size| s.node.limits.request_bytes_max = size.0);
+            self.set(Setting::RequestBytesMax, request, |s, size| s.node.service.request_bytes_max = size.0);
         }
         if let Some(count) = self.parsed::<u32>("max-concurrent-streams")? {
             let count = if count == 0 { u32::MAX } else { count };

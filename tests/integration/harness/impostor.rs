@@ -10,13 +10,13 @@ use kuberaft_core::membership::{
     InitialMember, JoinPolicy, Local, RemovedBy, Standing,
 };
 use kuberaft_core::raft::Configuration;
-use kuberaft_node::supervision::Tasks;
-use kuberaft_node::transport;
-use kuberaft_node::transport::{
+use kuberaft_replica::replica::snapshot::{Chunk, Header, Receive, SnapshotRefused};
+use kuberaft_runtime::internal::supervision::Tasks;
+use kuberaft_runtime::internal::transport;
+use kuberaft_runtime::internal::transport::{
     BootstrapStore, Neighbours, OnLost, PeerDirectory, PeerService, Peers, PeersContext, ReplicaPort,
     Resolver, StoreError, TransportSettings,
 };
-use kuberaft_replica::replica::snapshot::{Chunk, Header, Receive, SnapshotRefused};
 use tokio::sync::oneshot;
 
 use super::{Node, runtime};

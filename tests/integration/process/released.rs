@@ -234,38 +234,3 @@ fn a_backup_of_each_format_is_inspected_and_restored() {
         assert_eq!(serde_json::from_str::<serde_json::Value>(&inspected).unwrap()["revision"], revision);
     }
 }
-
-/// Only paths, fields and methods that the client had when it was part of `api`.
-#[test]
-#[allow(deprecated)]
-fn a_program_for_the_earlier_client_compiles_and_works() {
-    use kuberaft_core::kv::{Condition, KeyValue};
-    use kuberaft_node::api::client::{Client, ClientError, Found, Written, parse_put, put_request};
-    use kuberaft_node::api::cluster::{Cluster as OldCluster, MemberChange};
-    use kuberaft_node::api::{Consistency, Done, MembersReport, Problem, StatusReport};
-    use kuberaft_node::driver::Outcome;
-
-    let nodes = Cluster::start(1);
-    let run = async {
-        let mut cluster = OldCluster::new(nodes.addresses(), crate::harness::PATIENCE)?;
-        let Written { revision, .. } = cluster.put(b"key", "value".into(), Condition::Absent).await?;
-        let Found { content, revision: _ } = cluster.get(b"key", Consistency::Linearizable).await?.unwrap();
-        let expected =
-            KeyValue { value: "value".into(), create_revision: revision, mod_revision: revision, version: 1 };
-        assert_eq!(content, expected);
-        let (status, members): (StatusReport, MembersReport) =
-            (cluster.status().await?, cluster.members().await?);
-        assert_eq!((status.revision, members.voters.len()), (revision, 1));
-        let removed: Result<Done, _> =
-            cluster.change_members(&MemberChange::Remove("nobody".into()), None).await;
-        let error = removed.unwrap_err();
-        assert_eq!(error.outcome(), Outcome::NotApplied);
-        assert!(matches!(error, ClientError::Problem(Problem { status: 400..500, .. })), "{error}");
-
-        let mut client = Client::connect(cluster.endpoint()).await?;
-        parse_put(client.request(put_request(b"key", "again".into(), Condition::Present, None)?).await)?;
-        assert_eq!(client.get(b"key", Consistency::Stale).await?.unwrap().content.value, "again");
-        Ok::<_, ClientError>(())
-    };
-    crate::harness::runtime().block_on(run).unwrap();
-}

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use kuberaft_core::kv::access::{LoginId, LoginStamp};
+use kuberaft_types::types::ClusterId;
 use serde_json::json;
 
 use super::{IssuerKeys, Jws, JwtSettings, ServiceAccounts, SignedToken, TokenSigner};
-use crate::kv::access::{LoginId, LoginStamp};
-use crate::types::ClusterId;
 
 const NOW: u64 = 1_000;
 

@@ -5,6 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_client::input;
+use kuberaft_core::kv::access::LoginId;
 use p521::pkcs8::DecodePrivateKey;
 use ring::hmac;
 use serde_json::{Value, json};
@@ -17,8 +19,6 @@ use tokio_rustls::rustls::sign::Signer;
 use super::jws::{Algorithm, Jws, MEMBER_CLAIM, VerifyKey, encode};
 use super::verified::login_id_of;
 use super::{Login, TokenKind};
-use crate::input;
-use crate::kv::access::LoginId;
 
 const DEFAULT_TTL: Duration = Duration::from_mins(5);
 const OPTIONS: [&str; 4] = ["sign-method", "priv-key", "pub-key", "ttl"];

@@ -1,7 +1,6 @@
 //! Verifies what clients present, and issues tokens. It knows nothing of users: [`service`](crate::service) asks the state.
 
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub mod fuzzing;
 mod jws;
 mod jwt;

@@ -16,15 +16,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_types::types::Password;
 use ring::hmac;
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::ledger::{Budget, Holder, Share};
-use crate::time_slice::in_background;
 use crate::traffic::Payer;
-use crate::types::Password;
 
 /// The costs that bcrypt has. Each step doubles the time.
 pub const BCRYPT_COSTS: RangeInclusive<u32> = 4..=31;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kuberaft_client::input;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use super::jws::{Algorithm, Jws, VerifyKey, decode};
 use super::{Login, TokenKind};
-use crate::input;
 
 /// What the name of a service account's user begins with. `NAMESPACE:NAME` follows.
 const SUBJECT_START: &str = "system:serviceaccount:";

@@ -4,16 +4,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kuberaft_core::kv::access::{LoginId, LoginStamp};
+use kuberaft_types::types::{ClusterId, Password};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::jws::encode;
 use super::*;
-use crate::kv::access::{LoginId, LoginStamp};
 use crate::ledger::{Budget, Resource};
 use crate::traffic::Payer;
-use crate::types::{ClusterId, Password};
 
 const NOW: u64 = 1_000_000;
 const MINUTE: Duration = Duration::from_mins(1);

@@ -7,13 +7,13 @@
 //! revision and the expiry in 8 little-endian bytes each, and the user's name. The signature also covers the cluster id.
 //! From feature level 12 on, a dot and the ID of the login follow the payload. Successors have the same ID, so a logout ends them all.
 
+use kuberaft_core::kv::access::{LoginId, LoginStamp, SignerKey};
+use kuberaft_types::types::ClusterId;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 
 use super::jws::{decode, encode};
 use super::verified::login_id_of;
 use super::{Login, TokenKind};
-use crate::kv::access::{LoginId, LoginStamp, SignerKey};
-use crate::types::ClusterId;
 
 /// Lets scanners for leaked credentials find a token.
 const START: &str = "kuberaft-token-";

@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use kuberaft_core::kv::access::LoginId;
 use ring::digest::{SHA256, digest};
-
-use crate::kv::access::LoginId;
 
 const TOKENS_MAX: usize = 100_000;
 

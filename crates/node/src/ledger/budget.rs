@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kuberaft_client::metrics::{Histogram, Metrics, MutexMeter};
+use kuberaft_types::types::SMALL_REQUEST_BYTES;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::pools::{Amounts, Pool, Pools};
 use super::total::{Total, resident_bytes_max};
 use super::{Holder, Resource};
-use crate::metrics::{Histogram, Metrics, MutexMeter};
 use crate::request_error::{ErrorCode, RequestError};
-use crate::types::SMALL_REQUEST_BYTES;
 
 /// A resource of which clients take shares. Those who wait take turns, and a reserve serves those who hold little.
 #[derive(Debug)]

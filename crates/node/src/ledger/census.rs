@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{PoisonError, Weak};
 
+use kuberaft_client::client::internal::{TopClient, TopHolding};
 use kuberaft_types::internal::shown_name;
 
 use super::{Holder, Ledger, Resource};
-use crate::client::internal::{TopClient, TopHolding};
 use crate::traffic::Traffic;
 
 /// What stays open for as long as its client likes.

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use kuberaft_client::tls::Idle;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::{Budget, ConnectionAccount, Holder, Ledger, Resource, Share};
-use crate::tls::Idle;
 
 /// Pause before another look for a connection to close, if there was none.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);

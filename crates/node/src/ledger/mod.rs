@@ -18,18 +18,18 @@ use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
+use account::StrangerAccounts;
 pub(crate) use account::{ConnectionAccount, StreamCharge};
+use budget::Usage;
 pub use budget::{Budget, Share};
 pub(crate) use connections::{PortConnections, PortSlot};
 pub(crate) use holder::Holder;
+use kuberaft_client::metrics::Metrics;
 pub use table::limits_table;
 pub(crate) use table::{Resource, STREAM_MEMORY_BYTES};
-
-use crate::metrics::Metrics;
-use crate::settings::ServiceSettings;
-use account::StrangerAccounts;
-use budget::Usage;
 use total::Total;
+
+use crate::settings::ServiceSettings;
 
 /// The budgets of one member.
 pub(crate) struct Ledger {

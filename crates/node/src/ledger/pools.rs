@@ -5,9 +5,10 @@
 
 use std::collections::HashMap;
 
+use kuberaft_types::types::SMALL_REQUEST_BYTES;
+
 use super::Holder;
 use super::table::Reserves;
-use crate::types::SMALL_REQUEST_BYTES;
 
 /// A holder takes no more from a reserve once it has this fraction of it.
 const RESERVE_SHARES: usize = 4;

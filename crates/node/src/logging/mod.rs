@@ -16,12 +16,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub use filter::{FilterError, FilterSettings, filter, follow_filter, parse_filter, set_filter};
+use kuberaft_client::metrics::IntCounter;
 use kuberaft_types::internal::Backoff;
 use tracing_subscriber::fmt::MakeWriter;
-
-pub use filter::{FilterError, FilterSettings, filter, follow_filter, parse_filter, set_filter};
-
-use crate::metrics::IntCounter;
 
 /// Lines that may wait for the sink.
 const LINES_MAX: usize = 8_192;

@@ -2,8 +2,9 @@
 
 use std::sync::{Condvar, Mutex};
 
+use kuberaft_client::metrics::Metrics;
+
 use super::*;
-use crate::metrics::Metrics;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use kuberaft_core::kv::Txn;
+use kuberaft_core::kv::access::requirements;
 use tokio::time::Instant;
 
 use super::local::LocalReplica;
 use super::{Permit, RequestError};
-use crate::kv::Txn;
-use crate::kv::access::requirements;
 use crate::ledger::{Budget, Holder, Resource, Share};
 
 /// What an operation or a compare takes once it is decoded, with its result. It may be a few bytes in the request.

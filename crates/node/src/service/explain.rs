@@ -3,11 +3,12 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
+use kuberaft_core::kv::access::{
+    Need, Principal, Requirement, Right, TenantQuota, TenantUsage, requirements,
+};
+use kuberaft_core::kv::{Action, Command, Keys, Submission, View, Work};
 use kuberaft_types::internal::shown_name;
-
-use crate::kv::access::{Need, Principal, Requirement, Right, TenantQuota, TenantUsage, requirements};
-use crate::kv::{Action, Command, Keys, Submission, View, Work};
-use crate::types::LeaseId;
+use kuberaft_types::types::LeaseId;
 
 fn shown_key(key: &[u8]) -> String {
     format!("\"{}\"", kuberaft_types::internal::shown_key(key))

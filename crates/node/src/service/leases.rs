@@ -5,6 +5,15 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use kuberaft_core::internal::WitnessedTime;
+use kuberaft_core::kv::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
+use kuberaft_core::kv::{
+    Action, Command, IdempotencyKey, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission,
+    TxnResult, View, Work,
+};
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::internal::driver::{Handle, Refusal, RefusalReason, WriteSource};
+use kuberaft_types::types;
+use kuberaft_types::types::{Consistency, LeaseId, Revision};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
@@ -18,15 +27,7 @@ use super::proposals::ProposalOps;
 use super::random::random_id;
 use super::renewals::batch_renewals;
 use super::{ErrorCode, Permit, RequestError};
-use crate::driver::internal::InternalHandle;
-use crate::driver::{Handle, Refusal, RefusalReason, WriteSource};
-use crate::kv::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
-use crate::kv::{
-    Action, Command, IdempotencyKey, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission,
-    TxnResult, View, Work,
-};
 use crate::ledger::{Budget, Holder, Share};
-use crate::types::{self, Consistency, LeaseId, Revision};
 
 /// Time between two looks for leases that have ended.
 const COUNT_INTERVAL: Duration = Duration::from_millis(250);
@@ -93,7 +94,7 @@ pub(crate) struct LeaseOps {
     pub(super) following: Arc<FollowOps>,
     pub(super) access: Arc<AccessOps>,
     pub(super) keys: Arc<KeyOps>,
-    pub(super) state: Arc<OnceLock<LeaseKeeper>>,
+    pub(super) state: OnceLock<LeaseKeeper>,
 }
 
 impl LeaseOps {
@@ -369,7 +370,7 @@ impl LeaseKeeper {
             Ok(Err(_stopped)) => Err(Refusal::unknown(RefusalReason::NoLeader).into()),
             Err(_elapsed) => Err(Refusal::unknown(RefusalReason::Timeout).into()),
         };
-        if outcome.as_ref().is_err_and(|error| error.code() == ErrorCode::Overloaded) {
+        if outcome.as_ref().is_err_and(|error| error.code.general() == ErrorCode::Overloaded) {
             self.was_overloaded.store(true, Ordering::Relaxed);
         }
         outcome

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use kuberaft_core::kv::{Row, View};
+use kuberaft_types::types::Revision;
 use tokio::sync::watch;
 
-use crate::kv::{Row, View};
 use crate::ledger::{Budget, Holder, Share};
-use crate::types::Revision;
 
 /// While memory is short, the budget shrinks to this fraction.
 const SHORTAGE_PARTS: u64 = 4;
@@ -177,9 +177,10 @@ impl Drop for Hold {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{LeaseId, RowRevision};
+
     use super::*;
     use crate::ledger::Resource;
-    use crate::types::{LeaseId, RowRevision};
 
     fn old_state() -> Arc<OldState> {
         Arc::new(OldState::new(Budget::new(Resource::CompactedRows, 0, None)))

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use kuberaft_client::tls::Port;
 use kuberaft_core::internal::{Ailment, Condition, Currency, FindingCode, MemberState, News};
+use kuberaft_runtime::internal::driver;
+use kuberaft_runtime::internal::supervision::ThreadMonitor;
+use kuberaft_types::types::NodeId;
 use tokio::sync::{mpsc, watch};
 
-use super::{ErrorCode, RequestError, RequestFailure};
-use crate::driver;
-use crate::supervision::ThreadMonitor;
-use crate::tls::Port;
-use crate::types::NodeId;
+use super::{ErrorCode, RequestError};
 
 /// The part of a service that knows how its member is.
 #[derive(Default)]
@@ -153,18 +153,17 @@ impl Oversight {
             return Ok(());
         }
         let why = self.state().remedies.unfit.unwrap_or(Ailment::Stuck).as_reason();
-        let error = RequestError::new(ErrorCode::NoLeader, format!("{why}; use another member"));
-        Err(RequestError { failure: RequestFailure::Unfit, ..error })
+        Err(RequestError::new(ErrorCode::Unfit, format!("{why}; use another member")))
     }
 
     /// As [`Oversight::check_fit`], before any part of a write is done.
     pub(crate) fn check_fit_to_write(&self) -> Result<(), RequestError> {
-        self.check_fit().map_err(|error| RequestError { failure: RequestFailure::WriteTurnedAway, ..error })
+        self.check_fit().map_err(|error| RequestError { code: ErrorCode::WriteTurnedAway, ..error })
     }
 
     /// As [`Oversight::unfit`], for a request of which nothing is done yet. So even a write may be repeated elsewhere.
     pub(crate) async fn turned_away(&self) -> RequestError {
-        RequestError { failure: RequestFailure::WriteTurnedAway, ..self.unfit().await }
+        RequestError { code: ErrorCode::WriteTurnedAway, ..self.unfit().await }
     }
 
     /// Completes with the error of [`Oversight::check_fit`], once there is one.

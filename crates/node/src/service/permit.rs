@@ -4,16 +4,16 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::access::{AccessError, Principal};
+use kuberaft_runtime::internal::driver::WriteSource;
 use kuberaft_types::internal::shown_name;
+use kuberaft_types::types::LogIndex;
 
-use super::{ErrorCode, RequestError, RequestFailure};
+use super::{ErrorCode, RequestError};
 use crate::credentials::source_of;
-use crate::driver::WriteSource;
-use crate::kv::View;
-use crate::kv::access::{AccessError, Principal};
 use crate::ledger::{ConnectionAccount, Holder};
 use crate::traffic::RequestTrace;
-use crate::types::LogIndex;
 
 /// Who may use a route or a gRPC method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,7 +217,7 @@ impl Permit {
     pub(crate) fn explain(&self, refusal: AccessError) -> RequestError {
         match (refusal, &self.principal, self.failure()) {
             (AccessError::NoCredentials, _, Some(failure))
-                if failure.failure == RequestFailure::Denied(AccessError::NotEnabled) =>
+                if failure.code == ErrorCode::Denied(AccessError::NotEnabled) =>
             {
                 let detail = "authentication was enabled while the request was under way: send it again";
                 RequestError::new(ErrorCode::NoLeader, detail)

@@ -4,17 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::MemberState;
+use kuberaft_core::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
+use kuberaft_runtime::internal::driver::MemoryReplica;
+use kuberaft_types::types::NodeId;
 
 use super::members::ListenToMember;
-use super::{Administration, JoinRules, MemberAddress, Service, ServiceSettings};
-use crate::driver::MemoryReplica;
-use crate::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
-use crate::metrics::Metrics;
-use crate::types::NodeId;
+use super::{
+    Administration, AuditLog, AuthSettings, JoinRules, MemberAddress, Service, ServiceSettings, ServiceStart,
+};
 
 /// Nobody else says anything.
-pub(crate) fn no_members() -> ListenToMember {
+#[must_use]
+pub fn no_members() -> ListenToMember {
     Arc::new(|_| futures_util::stream::empty().boxed())
 }
 
@@ -32,20 +35,33 @@ impl Service {
     /// That of node 1, which knows node 2. No replica runs yet.
     #[must_use]
     pub fn sample(settings: ServiceSettings) -> Arc<Self> {
+        Self::sample_with(settings, AuthSettings::default(), AuditLog::default())
+    }
+
+    pub(crate) fn sample_with(settings: ServiceSettings, auth: AuthSettings, audit: AuditLog) -> Arc<Self> {
         let peer = |name: &str, address: &str| MemberAddress {
             name: name.into(),
             client_addr: Some(address.into()),
         };
         let directory = Arc::new(move |id| (id == NodeId(2)).then(|| peer("kuberaft-1", "two:80")));
-        let service = Self::new(peer("kuberaft-0", "one:80"), settings, Metrics::new(), directory);
+        let service = Self::new(ServiceStart {
+            node: peer("kuberaft-0", "one:80"),
+            settings,
+            metrics: Metrics::new(),
+            directory,
+            connected_for: None,
+            urls: kuberaft_runtime::internal::MemberUrls::default(),
+            auth,
+            audit,
+        });
         service.identify(NodeId(1));
         Arc::new(service)
     }
 
     /// Watches threads that a test plays.
     #[cfg(test)]
-    pub fn watch_sample_threads(&self) -> crate::supervision::ThreadMonitor {
-        let threads = crate::supervision::ThreadMonitor::default();
+    pub fn watch_sample_threads(&self) -> kuberaft_runtime::internal::supervision::ThreadMonitor {
+        let threads = kuberaft_runtime::internal::supervision::ThreadMonitor::default();
         self.watch_threads(threads.clone());
         threads
     }
@@ -55,7 +71,21 @@ impl Service {
     pub(crate) fn join_on(&self, replica: &MemoryReplica) {
         let administrator = Arc::new(Administration::alone(replica));
         self.start_with(replica.handle.clone(), administrator, no_members(), false);
-        self.keep_confirming();
+        // In place of the supervisor, without whose probe the node would never be ready.
+        let replica = replica.handle.clone();
+        let oversight = Arc::clone(&self.oversight);
+        tokio::spawn(async move {
+            while replica.revision().has_changed().is_ok() {
+                let began = kuberaft_runtime::internal::driver::now();
+                let is_confirmed = replica.status().leader.is_some()
+                    && replica.read_barrier(Duration::from_mins(1)).await.is_ok();
+                if is_confirmed {
+                    oversight
+                        .publish(Arc::new(MemberState { confirmed: Some(began), ..MemberState::default() }));
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        });
     }
 
     /// Serves from `replica`, which is to be kept.
@@ -63,7 +93,7 @@ impl Service {
         let administrator = Arc::new(Administration::alone(replica));
         self.start_with(replica.handle.clone(), administrator, no_members(), true);
         self.oversight.publish(Arc::new(MemberState {
-            confirmed: Some(crate::driver::now()),
+            confirmed: Some(kuberaft_runtime::internal::driver::now()),
             ..MemberState::default()
         }));
     }

@@ -4,6 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use kuberaft_client::client::internal::{MemberLatency, TopReport};
+use kuberaft_types::types::NodeId;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
@@ -12,9 +14,7 @@ use super::local::LocalReplica;
 use super::members::MemberOps;
 use super::meters::MeterOps;
 use super::watch::WatchOps;
-use crate::client::internal::{MemberLatency, TopReport};
 use crate::traffic::{LEADERS, merged};
-use crate::types::NodeId;
 
 /// A stalled member must not hold up the report that is meant to find it.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -9,6 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use kuberaft_client::metrics::{IntGauge, Metered, Metrics, MutexMeter};
+use kuberaft_core::kv::access::{Need, Principal};
+use kuberaft_core::kv::internal::{lost_rights, watched_keys};
+use kuberaft_core::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId};
+use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_types::types::{Revision, RowRevision};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
@@ -21,15 +28,8 @@ use super::local::{LocalReplica, started};
 use super::meters::MeterOps;
 use super::old_state::OldState;
 use super::{Permit, RequestError};
-use crate::driver::Handle;
-use crate::driver::internal::InternalHandle;
-use crate::kv::access::{Need, Principal};
-use crate::kv::internal::{lost_rights, watched_keys};
-use crate::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId};
 use crate::ledger::{Budget, Holder, Resource, Share};
-use crate::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use crate::traffic::{KeysName, RequestTrace, Traffic, TrafficTables};
-use crate::types::{Revision, RowRevision};
 
 /// About as much is delivered at one time, in bytes of keys and values.
 const DELIVERY_BYTES: usize = 128 << 10;
@@ -122,7 +122,7 @@ pub(crate) struct WatchOps {
     pub(super) meters: Arc<MeterOps>,
     pub(super) audit: Arc<AuditOps>,
     pub(super) access: Arc<AccessOps>,
-    pub(super) state: Arc<OnceLock<Arc<Watchers>>>,
+    pub(super) state: OnceLock<Arc<Watchers>>,
 }
 
 impl WatchOps {

@@ -5,6 +5,10 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::{FollowSource, SourceChanges, SourceHash};
+use kuberaft_core::kv::access::Access;
+use kuberaft_core::kv::follow::{FollowFault, FollowState};
+use kuberaft_core::kv::{RevisionError, TxnError};
+use kuberaft_types::types::{ClusterId, LeaseId, Revision};
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 
@@ -12,10 +16,6 @@ use super::connection::{PATIENT, QUICK};
 use super::{ACCESS_CALL, AccessResponse, SourceConnection};
 use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
 use crate::etcd::etcdserverpb::{self as pb, AlarmType};
-use crate::kv::access::Access;
-use crate::kv::follow::{FollowFault, FollowState};
-use crate::kv::{RevisionError, TxnError};
-use crate::types::{ClusterId, LeaseId, Revision};
 
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
 

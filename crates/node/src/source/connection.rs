@@ -8,7 +8,11 @@ use std::time::Duration;
 
 use hyper::http::uri::PathAndQuery;
 use kuberaft_backup::follow::FollowError;
+use kuberaft_client::client::Endpoint;
+use kuberaft_client::tls::{Connector, PeerSecrets, Wire};
+use kuberaft_core::kv::{RevisionError, TxnError};
 use kuberaft_runtime::internal::{Dial, open_channel};
+use kuberaft_types::types::{ClusterId, Revision};
 use prost::Message;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -20,11 +24,7 @@ use tonic_prost::ProstCodec;
 
 use super::snapshot::SnapshotPlace;
 use super::{SourceClient, SourceKind, SourceTrouble};
-use crate::client::Endpoint;
 use crate::etcd::etcdserverpb as pb;
-use crate::kv::{RevisionError, TxnError};
-use crate::tls::{Connector, PeerSecrets, Wire};
-use crate::types::{ClusterId, Revision};
 
 /// For calls that cost the source nothing. A member that needs longer is left for the next one.
 pub(super) const QUICK: Duration = Duration::from_secs(2);

@@ -6,14 +6,14 @@
 use futures_util::future::try_join_all;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::FollowSource;
+use kuberaft_core::kv::follow::FollowFault;
+use kuberaft_core::kv::{RevisionError, Row, TxnError, View};
+use kuberaft_types::types::Revision;
 
 use super::SourceConnection;
 use super::calls::unsigned;
 use super::connection::PATIENT;
 use crate::etcd::etcdserverpb as pb;
-use crate::kv::follow::FollowFault;
-use crate::kv::{RevisionError, Row, TxnError, View};
-use crate::types::Revision;
 
 const COMPARED_REVISIONS: u64 = 8;
 

@@ -17,7 +17,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::FollowSource;
+use kuberaft_client::client::Endpoint;
+use kuberaft_client::client::internal::Addresses;
+use kuberaft_client::tls::ConnectorSettings;
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::{ClusterId, Password};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -25,10 +29,6 @@ pub(crate) use self::calls::SourceKind;
 pub use self::connection::SourceConnection;
 pub use self::snapshot::DownloadedSnapshot;
 use self::snapshot::SnapshotPlace;
-use crate::client::Endpoint;
-use crate::client::internal::Addresses;
-use crate::tls::ConnectorSettings;
-use crate::types::{ClusterId, Password};
 
 /// The one call that a kuberaft source has beyond etcd's. It takes an empty message, and returns [`AccessResponse`].
 pub(crate) const ACCESS_CALL: &str = "/kuberaft.Standby/Access";

@@ -4,6 +4,9 @@
 //! grows with the square of a fragment's events. So the follower asks for whole responses, and never holds a whole one.
 
 use bytes::{Buf, BytesMut};
+use kuberaft_core::kv::Keys;
+use kuberaft_core::kv::follow::{MirroredChange, MirroredRevision};
+use kuberaft_types::types::{LeaseId, Revision};
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
@@ -11,9 +14,6 @@ use super::calls::unsigned;
 use crate::etcd::etcdserverpb::WatchResponse;
 use crate::etcd::mvccpb::event::EventType;
 use crate::etcd::mvccpb::{Event, KeyValue};
-use crate::kv::Keys;
-use crate::kv::follow::{MirroredChange, MirroredRevision};
-use crate::types::{LeaseId, Revision};
 
 /// A flag for compression, and the length of the message.
 const PREFIX_BYTES: usize = 5;

@@ -9,6 +9,8 @@ use std::time::Duration;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::SourceHash;
 use kuberaft_backup::internal::{EtcdSnapshot, hash_of_snapshot};
+use kuberaft_core::kv::access::Access;
+use kuberaft_replica::storage::space::free_bytes;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tonic::metadata::MetadataValue;
@@ -17,8 +19,6 @@ use super::SourceConnection;
 use super::connection::within;
 use crate::etcd::etcdserverpb::SnapshotRequest;
 use crate::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use crate::kv::access::Access;
-use crate::storage::space::free_bytes;
 
 const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
 /// A download leaves this much to the log.
@@ -112,8 +112,10 @@ impl SourceConnection {
         let _file = place.users.lock().await;
         let snapshot = self.download().await?;
         let path = snapshot.0.clone();
-        let hashed =
-            spawn_blocking(move || crate::time_slice::in_background(|| hash_of_snapshot(&path))).await;
+        let hashed = spawn_blocking(move || {
+            kuberaft_runtime::internal::time_slice::in_background(|| hash_of_snapshot(&path))
+        })
+        .await;
         hashed.map_err(|error| place.failed(error))?.map_err(|error| place.failed(error))
     }
 

@@ -10,6 +10,8 @@ use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue, TE};
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::SourceChanges;
+use kuberaft_core::kv::follow::{FollowFault, MirroredRevision};
+use kuberaft_types::types::Revision;
 use prost::Message;
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -21,8 +23,6 @@ use super::responses::ResponseDecoder;
 use super::{SourceConnection, SourceKind};
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::kv::follow::{FollowFault, MirroredRevision};
-use crate::types::Revision;
 
 struct SourceWatch {
     connection: SourceConnection,

@@ -3,6 +3,11 @@
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use kuberaft_backup::follow::FollowError;
+use kuberaft_core::kv::{
+    Action, Compare, CompareTarget, Keys, Op, OpResult, RangeRequest, RangeResult, Relation, Row, SortBy,
+    Txn, TxnResult,
+};
+use kuberaft_types::types::{LeaseId, Revision, RowRevision};
 use tonic::Status;
 
 use super::SourceConnection;
@@ -15,11 +20,6 @@ use crate::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::etcd::etcdserverpb::request_op::Request;
 use crate::etcd::etcdserverpb::response_op::Response;
 use crate::etcd::mvccpb::KeyValue;
-use crate::kv::{
-    Action, Compare, CompareTarget, Keys, Op, OpResult, RangeRequest, RangeResult, Relation, Row, SortBy,
-    Txn, TxnResult,
-};
-use crate::types::{LeaseId, Revision, RowRevision};
 
 impl SourceConnection {
     /// Has the source carry out a client's action. Deletes return their rows only if the client is `shown` any.

@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::client::internal::{TopCause, TopClient, TopCounts, TopHolding, TopReport, TopRow, TopTable};
+use kuberaft_client::client::internal::{
+    TopCause, TopClient, TopCounts, TopHolding, TopReport, TopRow, TopTable,
+};
 
 /// A prefix is named if it has at least this fraction of a method's work.
 const PREFIX_PARTS: u64 = 4;

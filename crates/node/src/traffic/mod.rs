@@ -15,14 +15,13 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use kuberaft_client::client::internal::{SlowRequest, TopCause, TopCounts, TopKeys, TopReport};
+use kuberaft_core::kv::RowChange;
 use kuberaft_types::internal::key_group;
-use tokio::time::Instant;
-
-use crate::client::internal::{SlowRequest, TopCause, TopCounts, TopKeys, TopReport};
-use crate::kv::RowChange;
 pub(crate) use merge::merged;
 pub(crate) use sketch::LEADERS;
 use sketch::Sketch;
+use tokio::time::Instant;
 use trace::{ClientName, cut, shown_text};
 pub(crate) use trace::{KeysName, RequestName, RequestNotes, RequestStage, RequestTrace, scanned_rows};
 use work::SETTLED_US;

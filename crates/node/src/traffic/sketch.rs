@@ -11,7 +11,7 @@ use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use crate::client::internal::{TopCounts, TopRow, TopTable};
+use kuberaft_client::client::internal::{TopCounts, TopRow, TopTable};
 
 /// Names per measure that survive a purge.
 pub(crate) const LEADERS: usize = 50;

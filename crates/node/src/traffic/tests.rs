@@ -1,7 +1,8 @@
 //! What is counted, for how long, and when it is an estimate.
 
+use kuberaft_core::kv::{Condition, Keys, Txn};
+
 use super::*;
-use crate::kv::{Condition, Keys, Txn};
 
 fn read(traffic: &Traffic, keys: &Keys, scanned: u64, now: Instant) {
     RequestTrace::new(None, b"reader", RequestName::default()).note(|notes| {

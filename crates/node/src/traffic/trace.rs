@@ -5,13 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_client::client::internal::TopClient;
+use kuberaft_core::kv::{Filter, Keys, Op, RangeRequest, SortBy, Txn, View};
 use kuberaft_types::internal::{on_one_line, shown_name};
+use kuberaft_types::types::Revision;
 use smallvec::SmallVec;
 use tokio::time::Instant;
-
-use crate::client::internal::TopClient;
-use crate::kv::{Filter, Keys, Op, RangeRequest, SortBy, Txn, View};
-use crate::types::Revision;
 
 /// Texts are copied and cut to this length. A slice would keep the whole request in memory.
 pub(super) const TEXT_BYTES_MAX: usize = 160;

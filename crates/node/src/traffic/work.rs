@@ -11,10 +11,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kuberaft_client::client::internal::TopClient;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::{RequestTrace, Traffic};
-use crate::client::internal::TopClient;
 
 /// A tab is settled when it reaches this, so that the tables are updated a thousand times a second at most, per core.
 pub(super) const SETTLED_US: u64 = 1_000;

@@ -47,13 +47,6 @@ mod value_cache;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::raft::Message;
-use crate::storage::space::Space;
-use crate::storage::wal::Options;
-use crate::types::NodeId;
-
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::{Replica, start, start_on_disk, start_on_disk_with};
 pub use clock::now;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
@@ -70,6 +63,13 @@ pub use inbox::Inbox;
 pub use shutdown::{ReplicaFailure, RunningReplica};
 pub use snapshots::SendSnapshot;
 pub use space_thread::FreeBytes;
+
+#[cfg_attr(clippy, expect(deprecated))]
+pub use crate::compat::{Replica, start, start_on_disk, start_on_disk_with};
+use crate::raft::Message;
+use crate::storage::space::Space;
+use crate::storage::wal::Options;
+use crate::types::NodeId;
 
 /// For the other crates of the workspace. Not part of the API.
 #[doc(hidden)]
@@ -108,7 +108,7 @@ impl Default for DriverSettings {
             request_queue: 16_384,
             message_queue: 4_096,
             message_queue_bytes: 32 << 20,
-            checkpoint_interval: Duration::from_secs(1),
+            checkpoint_interval: Duration::from_secs(5),
             disk_reserve_bytes: Space::default_reserve_bytes(&Options::default()),
             log_scrub_interval: Duration::from_hours(24),
         }

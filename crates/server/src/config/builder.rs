@@ -115,7 +115,7 @@ impl SettingsBuilder {
         limits::check_durations(&node)?;
         limits::refuse_zero(Setting::MemoryQuotaBytes, node.memory_quota_bytes == Some(0))?;
         check_raft(&node.raft)?;
-        limits::check_sizes(node.limits)?;
+        limits::check_sizes(&node.service)?;
         if let Some(bytes) = self.log_segment_bytes {
             node.log_segment_bytes = limits::log_segment_bytes(bytes)?;
         }
@@ -135,7 +135,7 @@ impl SettingsBuilder {
             addresses::advertised_to_peers(self, &node.name, &node.initial_cluster)?
         };
         self.history.complete(&mut node.retention)?;
-        limits::check_clients(&node.clients)?;
+        limits::check_clients(&node)?;
         self.tls.complete(&mut node.tls)?;
         self.tls.require(&mut node)?;
         node.source = self.source.complete(&node)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kuberaft_node::api::http::ConnectionSettings;
 
 use super::error::{SettingError, SettingProblem};
-use super::{ClientSettings, Limits, NodeSettings, Setting, Size, Span};
+use super::{NodeSettings, Setting, Size, Span};
 
 /// Range of `--log-segment-bytes`.
 const SEGMENT_BYTES: RangeInclusive<u32> = (64 << 10)..=(1 << 30);
@@ -28,12 +28,12 @@ pub(super) fn check_connections(connections: &ConnectionSettings) -> Result<(), 
 }
 
 pub(super) fn check_durations(node: &NodeSettings) -> Result<(), SettingError> {
-    refuse_zero(Setting::RequestTimeout, node.request_timeout.is_zero())?;
+    refuse_zero(Setting::RequestTimeout, node.service.request_timeout.is_zero())?;
     refuse_zero(Setting::ShutdownTimeout, node.shutdown_timeout.is_zero())?;
-    refuse_zero(Setting::CheckpointInterval, node.checkpoint_interval.is_zero())
+    refuse_zero(Setting::CheckpointInterval, node.driver.checkpoint_interval.is_zero())
 }
 
-pub(super) fn check_sizes(limits: Limits) -> Result<(), SettingError> {
+pub(super) fn check_sizes(limits: &kuberaft_node::service::ServiceSettings) -> Result<(), SettingError> {
     let [key, value, request] =
         [limits.key_bytes_max, limits.value_bytes_max, limits.request_bytes_max].map(Size);
     refuse_zero(Setting::KeyBytesMax, key.0 == 0)?;
@@ -57,11 +57,11 @@ pub(super) fn log_segment_bytes(bytes: usize) -> Result<u32, SettingError> {
     checked.ok_or_else(|| SettingProblem::SegmentBytes(Size(bytes)).of(Setting::LogSegmentBytes))
 }
 
-pub(super) fn check_clients(clients: &ClientSettings) -> Result<(), SettingError> {
-    refuse_zero(Setting::RequestMemory, clients.request_memory_bytes == Some(0))?;
-    refuse_zero(Setting::AnswerMemory, clients.answer_memory_bytes == Some(0))?;
+pub(super) fn check_clients(node: &NodeSettings) -> Result<(), SettingError> {
+    refuse_zero(Setting::RequestMemory, node.request_memory_bytes == Some(0))?;
+    refuse_zero(Setting::AnswerMemory, node.answer_memory_bytes == Some(0))?;
     // Progress so often would be most of what is sent.
-    let interval = clients.watch_progress_interval;
+    let interval = node.service.watch_progress_interval;
     if interval < Duration::from_millis(100) {
         return Err(SettingProblem::ProgressInterval(Span(interval)).of(Setting::WatchProgressInterval));
     }

@@ -42,10 +42,10 @@ pub use error::{
 pub use flags::{Flags, PeerTlsFlags, load_settings, parse_flags};
 pub use home::expand_home_in_paths;
 pub use kubernetes::Discovery;
-pub use ports::{ClientListener, EtcdExtras, ListenPlace, PortOptions};
+pub use ports::{ClientListener, ListenPlace, PortOptions};
 pub use retention::{CompactionMode, GivenHistory};
 pub(crate) use settings::cores;
-pub use settings::{Admit, ClientSettings, Join, Limits, LogFormat, LogSettings, NodeSettings};
+pub use settings::{Admit, Join, LogFormat, LogSettings, NodeSettings};
 pub use table::Setting;
 pub use tls::GivenPeerTls;
 pub use units::{Size, Span, UnitError};

@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 
 use kuberaft_client::tls::{IdentitySettings, PortSettings};
-use kuberaft_node::transport::internal::AdvertisedUrls;
+use kuberaft_runtime::internal::transport::internal::AdvertisedUrls;
 use kuberaft_types::types::{Address, Name};
 
 /// Further listeners, and restrictions of TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
 pub struct PortOptions {
     /// Further places at which clients are served.
@@ -25,6 +24,20 @@ pub struct PortOptions {
     pub self_signs_for_peers: bool,
     /// `--insecure-peers` was given, and is not just the default of `kuberaft etcd`: no caller without a certificate is checked.
     pub has_open_peer_port: bool,
+    /// Where peers are served, in place of the peer address.
+    pub peer_listeners: Vec<ListenPlace>,
+    /// All that this member advertises.
+    pub urls: AdvertisedUrls,
+    /// The first members with all of their URLs, in place of the one address that the initial cluster has for each.
+    pub listed_urls: Vec<(Name, String)>,
+    /// A peer certificate without a CA file, and whether connecting peers must present one.
+    pub peer_identity: Option<(IdentitySettings, bool)>,
+    /// Further places for health and metrics.
+    pub ops_listeners: Vec<ClientListener>,
+    /// Client listeners with TLS that also take connections without it.
+    pub also_plain: Vec<ListenPlace>,
+    /// Set `SO_REUSEPORT`.
+    pub reuses_ports: bool,
 }
 
 /// A further place at which clients are served.
@@ -38,40 +51,9 @@ pub struct ClientListener {
 
 /// Where something listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ListenPlace {
     /// A TCP port.
     Tcp(Address),
     /// A Unix socket.
     Unix(PathBuf),
-}
-
-/// What else only etcd's flags can ask for.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
-pub struct EtcdExtras {
-    /// Where peers are served, in place of the peer address.
-    pub peer_listeners: Vec<ListenPlace>,
-    /// All that this member advertises.
-    pub urls: AdvertisedUrls,
-    /// The first members with all of their URLs, in place of the one address that the initial cluster has for each.
-    pub listed_urls: Vec<(Name, String)>,
-    /// A peer certificate without a CA file, and whether connecting peers must present one.
-    pub peer_identity: Option<(IdentitySettings, bool)>,
-    /// Where the write-ahead log goes.
-    pub wal_dir: Option<PathBuf>,
-    /// Standard output takes the place of standard error.
-    pub logs_to_stdout: bool,
-    /// Further places for health and metrics.
-    pub ops_listeners: Vec<ClientListener>,
-    /// Client listeners with TLS that also take connections without it.
-    pub also_plain: Vec<ListenPlace>,
-    /// The data directory gets the folder by which installers recognize an existing member.
-    pub marks_member: bool,
-    /// Set `SO_REUSEPORT`.
-    pub reuses_ports: bool,
-    /// The log is appended to these.
-    pub log_files: Vec<PathBuf>,
-    /// It does not go to standard error.
-    pub logs_to_files_only: bool,
 }

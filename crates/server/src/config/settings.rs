@@ -7,12 +7,12 @@ use clap::ValueEnum;
 use kuberaft_client::tls::TlsSettings;
 use kuberaft_core::raft;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
-use kuberaft_node::driver::DriverSettings;
 use kuberaft_node::logging::FilterSettings;
-use kuberaft_node::service::{AdminAccess, RuleSettings};
+use kuberaft_node::service::ServiceSettings;
 use kuberaft_replica::replica::RetentionSettings;
 use kuberaft_replica::replica::internal::TRAILING_BYTES;
 use kuberaft_replica::replica::turn::LaneLimits;
+use kuberaft_runtime::internal::driver::DriverSettings;
 use kuberaft_types::types::{Address, Name};
 
 use super::kubernetes::ReleaseSettings;
@@ -20,7 +20,7 @@ use super::ports::PortOptions;
 use super::{AccessSettings, InitialCluster};
 use crate::k8s;
 
-/// All settings of a node. A new setting is a field here, because the types of the groups are released and cannot grow.
+/// All settings of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct NodeSettings {
@@ -50,28 +50,30 @@ pub struct NodeSettings {
     pub advertise_peer_addr: Option<Address>,
     /// Timing and limits of consensus; passed its own check.
     pub raft: raft::Settings,
-    /// Longest time a client's request may take.
-    pub request_timeout: Duration,
+    /// Limits and times of requests. What depends on the machine or on other settings is filled in at the start.
+    pub service: ServiceSettings,
+    /// Checkpoints, scrubs and the disk reserve.
+    pub driver: DriverSettings,
+    /// Hosts that requests may name, besides those that are always allowed.
+    pub allowed_hosts: Vec<AllowedHost>,
+    /// Memory for bodies of requests in bytes; `None`: by the memory that there is.
+    pub request_memory_bytes: Option<usize>,
+    /// Memory for large answers in bytes; `None`: by the memory that there is.
+    pub answer_memory_bytes: Option<usize>,
+    /// Where the write-ahead log goes, if not into the data directory.
+    pub wal_dir: Option<PathBuf>,
+    /// The data directory gets the folder by which etcd's installers recognize an existing member.
+    pub marks_member: bool,
     /// Longest time to finish what is in flight after SIGTERM.
     pub shutdown_timeout: Duration,
     /// How long to continue to serve after SIGTERM.
     pub shutdown_delay: Duration,
     /// How long to wait for the data directory's lock; `None`: as long as it takes.
     pub lock_timeout: Option<Duration>,
-    /// Time between checkpoints of the applied state.
-    pub checkpoint_interval: Duration,
-    /// Time between two times that the log's older files are read again; zero: never.
-    pub log_scrub_interval: Duration,
-    /// Free space below which no entries are taken, in bytes; 0: never.
-    pub disk_reserve_bytes: u64,
     /// Size of the log's files.
     pub log_segment_bytes: u32,
     /// How much the state may hold. Without a quota, that depends on the memory that there is.
     pub retention: RetentionSettings,
-    /// Largest key, value and request.
-    pub limits: Limits,
-    /// What clients may do, and how much.
-    pub clients: ClientSettings,
     /// Which ports speak TLS, by which files.
     pub tls: TlsSettings,
     /// Threads that serve clients and peers, 1 or more.
@@ -93,12 +95,8 @@ pub struct NodeSettings {
     pub may_form_cluster: Option<bool>,
     /// Authentication and the audit log.
     pub access: AccessSettings,
-    /// Limits of transactions and of changes of members.
-    pub rules: RuleSettings,
     /// Further listeners, and restrictions of TLS.
     pub ports: PortOptions,
-    /// Further listeners and outputs of the log.
-    pub extras: super::ports::EtcdExtras,
     /// A removed member ends, and does not start again as a new node.
     pub exits_when_removed: bool,
     /// Only the limit of a value applies to a key. The HTTP API cannot name a key above 20 KiB.
@@ -128,7 +126,6 @@ impl Default for NodeSettings {
     fn default() -> Self {
         let name: Name = "1".parse().expect("a digit is a name");
         let loopback = |port| Address { host: "127.0.0.1".into(), port };
-        let driver = DriverSettings::default();
         Self {
             initial_cluster: InitialCluster::single(name.clone(), loopback(7000)),
             data_dir: data_dir(&name),
@@ -143,34 +140,26 @@ impl Default for NodeSettings {
             advertise_client_addr: Some(loopback(7001)),
             advertise_peer_addr: Some(loopback(7000)),
             raft: raft::Settings::default(),
-            request_timeout: Duration::from_secs(5),
+            service: ServiceSettings::default(),
+            driver: DriverSettings::default(),
+            allowed_hosts: Vec::new(),
+            request_memory_bytes: None,
+            answer_memory_bytes: None,
+            wal_dir: None,
+            marks_member: false,
             shutdown_timeout: Duration::from_secs(10),
             shutdown_delay: Duration::ZERO,
             lock_timeout: Some(Duration::from_secs(10)),
-            checkpoint_interval: Duration::from_secs(5),
-            log_scrub_interval: driver.log_scrub_interval,
-            disk_reserve_bytes: driver.disk_reserve_bytes,
             log_segment_bytes: 64 << 20,
             retention: RetentionSettings::default(),
-            limits: Limits {
-                key_bytes_max: 4 << 10,
-                value_bytes_max: 1536 << 10,
-                request_bytes_max: 2 << 20,
-            },
-            clients: ClientSettings {
-                allowed_hosts: Vec::new(),
-                admin_access: AdminAccess::default(),
-                request_memory_bytes: None,
-                answer_memory_bytes: None,
-                watch_progress_interval: Duration::from_mins(10),
-                slow_request: Duration::from_secs(1),
-                etcd_version: "3.6.0".into(),
-            },
             tls: TlsSettings { peer: None, client: None, reload_interval: Duration::from_secs(30) },
             worker_threads: worker_threads(cores(), None),
             log: LogSettings {
                 format: LogFormat::default(),
                 level: FilterSettings::new("info").expect("it is a level"),
+                to_stdout: false,
+                files: Vec::new(),
+                to_files_only: false,
             },
             kubernetes: None,
             release: ReleaseSettings::default(),
@@ -179,9 +168,7 @@ impl Default for NodeSettings {
             connections: ConnectionSettings::default(),
             may_form_cluster: None,
             access: AccessSettings::default(),
-            rules: RuleSettings::default(),
             ports: PortOptions::default(),
-            extras: super::ports::EtcdExtras::default(),
             exits_when_removed: false,
             has_long_keys: false,
             log_retention_bytes: 0,
@@ -212,17 +199,6 @@ pub(super) fn worker_threads(cores: usize, cpus: Option<u16>) -> usize {
     (cpus.map_or(cores, usize::from).min(cores) / 2).clamp(2, 16).min(cores)
 }
 
-/// Largest sizes that are taken from clients, in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// Of a key.
-    pub key_bytes_max: usize,
-    /// Of a value.
-    pub value_bytes_max: usize,
-    /// Of a whole request or entry; a largest key with a largest value fits.
-    pub request_bytes_max: usize,
-}
-
 /// How to log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSettings {
@@ -230,25 +206,12 @@ pub struct LogSettings {
     pub format: LogFormat,
     /// Which lines are logged.
     pub level: FilterSettings,
-}
-
-/// What clients may do, and how much.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClientSettings {
-    /// Hosts that requests may name, besides those that are always allowed.
-    pub allowed_hosts: Vec<AllowedHost>,
-    /// Where requests of administrators are taken from.
-    pub admin_access: AdminAccess,
-    /// Memory for bodies of requests in bytes; `None`: by the memory that there is.
-    pub request_memory_bytes: Option<usize>,
-    /// Memory for large answers in bytes; `None`: by the memory that there is.
-    pub answer_memory_bytes: Option<usize>,
-    /// After so much time without changes, a watcher of the etcd v3 API hears how far it is.
-    pub watch_progress_interval: Duration,
-    /// A request that takes as long is logged.
-    pub slow_request: Duration,
-    /// The version of etcd that clients are told.
-    pub etcd_version: String,
+    /// Standard output takes the place of standard error.
+    pub to_stdout: bool,
+    /// The log is also appended to these.
+    pub files: Vec<PathBuf>,
+    /// It goes to neither standard stream.
+    pub to_files_only: bool,
 }
 
 /// Which nodes may join without an administrator.

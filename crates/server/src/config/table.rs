@@ -11,7 +11,6 @@ use clap::value_parser;
 use kuberaft_core::internal::{TEST_LEVEL, is_supported};
 use kuberaft_core::raft;
 use kuberaft_node::api::http::AllowedHost;
-use kuberaft_node::service::internal::compress_values;
 use kuberaft_types::types::{FeatureLevel, Name};
 
 use super::cluster::InitialCluster;
@@ -171,7 +170,7 @@ settings! {
 
     /// Maximum time a client request may take before it fails with 503 or 504
     RequestTimeout("request-timeout") =>
-        duration(|s, v| s.node.request_timeout = v).default("5s").under(TIMING),
+        duration(|s, v| s.node.service.request_timeout = v).default("5s").under(TIMING),
 
     /// Maximum time to finish in-flight requests after SIGTERM
     ShutdownTimeout("shutdown-timeout") =>
@@ -190,31 +189,31 @@ settings! {
     ///
     /// A restart replays the log from the latest checkpoint.
     CheckpointInterval("checkpoint-interval") =>
-        duration(|s, v| s.node.checkpoint_interval = v).default("5s").under(TIMING),
+        duration(|s, v| s.node.driver.checkpoint_interval = v).default("5s").under(TIMING),
 
     /// Interval between scrubs, which slowly reread all stored data to detect corruption; 0 disables them
     LogScrubInterval("log-scrub-interval") =>
-        duration(|s, v| s.node.log_scrub_interval = v).default("24h").under(TIMING),
+        duration(|s, v| s.node.driver.log_scrub_interval = v).default("24h").under(TIMING),
 
     /// Stop accepting log entries when free space on the data disk falls below this; 0 disables the reserve
     DiskReserve("disk-reserve") =>
-        size(|s, v| s.node.disk_reserve_bytes = v as u64).default("192MiB").under(LIMITS),
+        size(|s, v| s.node.driver.disk_reserve_bytes = v as u64).default("192MiB").under(LIMITS),
 
     /// Maximum key size, up to 20KiB
     KeyBytesMax("key-bytes-max") =>
-        size(|s, v| s.node.limits.key_bytes_max = v).default("4KiB").under(LIMITS),
+        size(|s, v| s.node.service.key_bytes_max = v).default("4KiB").under(LIMITS),
 
     /// Maximum value size
     ValueBytesMax("value-bytes-max") =>
-        size(|s, v| s.node.limits.value_bytes_max = v).default("1536KiB").under(LIMITS),
+        size(|s, v| s.node.service.value_bytes_max = v).default("1536KiB").under(LIMITS),
 
     /// Maximum request size, including key, value and overhead, up to 11MiB
     RequestBytesMax("request-bytes-max") =>
-        size(|s, v| s.node.limits.request_bytes_max = v).default("2MiB").under(LIMITS),
+        size(|s, v| s.node.service.request_bytes_max = v).default("2MiB").under(LIMITS),
 
     /// Maximum compares in a transaction, and operations in each of its branches, up to 16384
     TxnOpsMax("txn-ops-max") =>
-        value("COUNT", value_parser!(u16).range(1..=16_384), |s, v| s.node.rules.txn_ops_max = usize::from(v))
+        value("COUNT", value_parser!(u16).range(1..=16_384), |s, v| s.node.service.txn_ops_max = usize::from(v))
             .default("128").under(LIMITS),
 
     /// Accept keys as long as --value-bytes-max, whatever --key-bytes-max is, as etcd does (true or false)
@@ -260,7 +259,7 @@ settings! {
     ///
     /// Clients see no difference, and limits and quotas count the bytes that were put. Values that are stored already stay as they are.
     CompressValues("compress-values") =>
-        boolean(|s, v| compress_values(&mut s.node.rules, v)).default("true").under(STORAGE),
+        boolean(|s, v| s.node.service.compresses = v).default("true").under(STORAGE),
 
     /// Minimum amount of log to retain while disk space allows, so that `kuberaft archive` can catch up after
     /// an interruption
@@ -283,38 +282,38 @@ settings! {
     /// Always allowed: IP addresses, single-label names, names in advertised addresses and certificates, and
     /// names under localhost, local, internal and svc.
     AllowedHosts("allowed-hosts") =>
-        list("HOST,…", AllowedHost::from_str, |s| &mut s.node.clients.allowed_hosts).under(ACCESS),
+        list("HOST,…", AllowedHost::from_str, |s| &mut s.node.allowed_hosts).under(ACCESS),
 
     /// Who may change membership, transfer leadership and take snapshots
     ///
     /// loopback allows requests from this machine, and administrators with a client certificate or token.
     /// network allows all clients.
     AdminAccess("admin-access") =>
-        choice("WHO", |s, v| s.node.clients.admin_access = v).default("loopback").under(ACCESS),
+        choice("WHO", |s, v| s.node.service.admin_access = v).default("loopback").under(ACCESS),
 
     /// Memory for in-flight request bodies [default: 1/64 of the memory limit, between 8MiB and 20MiB]
     ///
     /// When it is used up, requests wait, and fail with 429 at their deadline.
     RequestMemory("request-memory") =>
-        size(|s, v| s.node.clients.request_memory_bytes = Some(v)).under(LIMITS),
+        size(|s, v| s.node.request_memory_bytes = Some(v)).under(LIMITS),
 
     /// Memory for large values in in-flight responses [default: 1/32 of the memory limit, between 16MiB and
     /// 256MiB]
     ///
     /// When it is used up, requests wait, and fail with 429 at their deadline.
-    AnswerMemory("answer-memory") => size(|s, v| s.node.clients.answer_memory_bytes = Some(v)).under(LIMITS),
+    AnswerMemory("answer-memory") => size(|s, v| s.node.answer_memory_bytes = Some(v)).under(LIMITS),
 
     /// Interval between progress notifications to idle etcd v3 watchers that request them; minimum 100ms
     WatchProgressInterval("watch-progress-interval") =>
-        duration(|s, v| s.node.clients.watch_progress_interval = v).default("10m").under(TIMING),
+        duration(|s, v| s.node.service.watch_progress_interval = v).default("10m").under(TIMING),
 
     /// Log client requests that take at least this long, at most one line per second
     SlowRequest("slow-request") =>
-        duration(|s, v| s.node.clients.slow_request = v).default("1s").under(PROCESS),
+        duration(|s, v| s.node.service.slow_request = v).default("1s").under(PROCESS),
 
     /// etcd version to report to clients, which use it to detect supported features
     EtcdVersion("etcd-version") =>
-        value("VERSION", version, |s, v| s.node.clients.etcd_version = v).default("3.6.0").under(ACCESS),
+        value("VERSION", version, |s, v| s.node.service.etcd_version = v).default("3.6.0").under(ACCESS),
 
     /// Maximum concurrent streams, such as watches, per HTTP/2 connection
     StreamsMax("streams-max") =>

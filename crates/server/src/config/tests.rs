@@ -8,7 +8,7 @@ use std::time::Duration;
 use kuberaft_client::tls::{PeerSource, SecretSource};
 use kuberaft_core::raft;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
-use kuberaft_node::driver;
+use kuberaft_runtime::internal::driver;
 
 use super::builder::SettingsBuilder;
 use super::error::{SettingError, SettingProblem};
@@ -54,12 +54,12 @@ fn defaults_are_a_cluster_of_one() {
     assert_eq!(config.initial_cluster.peers()[0].address, config.peer_addr);
     assert_eq!(config.data_dir, PathBuf::from("./kuberaft-data/1"));
     assert_eq!(config.raft, raft::Settings::default());
-    assert_eq!(config.request_timeout, Duration::from_secs(5));
-    assert_eq!(config.limits.value_bytes_max, 1_572_864);
+    assert_eq!(config.service.request_timeout, Duration::from_secs(5));
+    assert_eq!(config.service.value_bytes_max, 1_572_864);
     assert_eq!(config.lock_timeout, Some(Duration::from_secs(10)));
     let driver = driver::DriverSettings::default();
-    assert_eq!(config.disk_reserve_bytes, driver.disk_reserve_bytes);
-    assert_eq!(config.log_scrub_interval, driver.log_scrub_interval);
+    assert_eq!(config.driver.disk_reserve_bytes, driver.disk_reserve_bytes);
+    assert_eq!(config.driver.log_scrub_interval, driver.log_scrub_interval);
     assert_eq!(config.advertise_client_addr.unwrap().to_string(), "127.0.0.1:7001");
 }
 
@@ -115,7 +115,7 @@ fn leases_need_followers_that_ignore_other_candidates() {
 
 #[test]
 fn the_disk_reserve_is_a_size_from_any_layer() {
-    let bytes = |config: Loaded| config.unwrap().disk_reserve_bytes;
+    let bytes = |config: Loaded| config.unwrap().driver.disk_reserve_bytes;
     assert_eq!(bytes(load("--disk-reserve=1GiB")), 1 << 30);
     assert_eq!(bytes(load("--disk-reserve=0")), 0);
     assert_eq!(bytes(load_env("", "KUBERAFT_DISK_RESERVE", "200000")), 200_000);
@@ -154,7 +154,7 @@ fn the_older_spellings_of_flags_work() {
 fn flag_wins_over_environment_over_file_over_default() {
     let file = file("request-timeout = '3s'\n");
     let path = file.path().display();
-    let timeout = |config: NodeSettings| config.request_timeout.as_secs();
+    let timeout = |config: NodeSettings| config.service.request_timeout.as_secs();
     let env = "KUBERAFT_REQUEST_TIMEOUT";
     assert_eq!(timeout(load("").unwrap()), 5);
     assert_eq!(timeout(load(&format!("--config {path}")).unwrap()), 3);
@@ -179,7 +179,7 @@ fn a_file_sets_every_kind_of_value() {
     assert_eq!(config.name.as_str(), "b");
     assert!(!config.raft.pre_vote && config.raft.check_quorum);
     assert_eq!(config.worker_threads, 3);
-    assert_eq!((config.limits.key_bytes_max, config.limits.value_bytes_max), (100, 1024));
+    assert_eq!((config.service.key_bytes_max, config.service.value_bytes_max), (100, 1024));
     assert_eq!(config.log.format, LogFormat::Json);
 }
 
@@ -191,11 +191,11 @@ fn a_file_is_read_as_people_write_it() {
     assert_eq!(config.initial_cluster, "a/127.0.0.1:7100,b/h:2".parse().unwrap());
     assert!(config.client_addr.is_wildcard() && config.client_addr.port == 7101);
     assert_eq!(config.retention.quota_bytes, Some(1_000_000_000));
-    assert_eq!(config.clients.request_memory_bytes, Some(3 << 19));
+    assert_eq!(config.request_memory_bytes, Some(3 << 19));
     assert_eq!(config.lock_timeout, Some(Duration::from_mins(90)));
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(load_file(utf16).unwrap(), config);
-    assert_eq!(load_file("allowed-hosts = ['a.example', '*.b']").unwrap().clients.allowed_hosts.len(), 2);
+    assert_eq!(load_file("allowed-hosts = ['a.example', '*.b']").unwrap().allowed_hosts.len(), 2);
     let latin1 = load_file(b"\n# f\xfcr uns").unwrap_err().to_string();
     assert!(latin1.contains("line 2") && latin1.contains("Latin-1"), "{latin1}");
 }
@@ -462,7 +462,7 @@ fn a_variable_that_clap_reads_is_that_of_its_setting() {
 fn allowed_hosts_add_up_over_the_layers() {
     let file = file("allowed-hosts = ['a', 'b']");
     let args = format!("--config {} --allowed-hosts d,e --allowed-hosts f", file.path().display());
-    let hosts = load_env(&args, "KUBERAFT_ALLOWED_HOSTS", "c").unwrap().clients.allowed_hosts;
+    let hosts = load_env(&args, "KUBERAFT_ALLOWED_HOSTS", "c").unwrap().allowed_hosts;
     assert_eq!(hosts, ["a", "b", "c", "d", "e", "f"].map(|name| AllowedHost::Name(name.into())));
 }
 
@@ -470,10 +470,10 @@ fn allowed_hosts_add_up_over_the_layers() {
 fn a_typed_value_wins_over_a_variable_once_it_is_claimed() {
     let env = |name: &str| (name == "KUBERAFT_REQUEST_TIMEOUT").then(|| "2s".into());
     let mut builder = SettingsBuilder::new(None);
-    builder.node.request_timeout = Duration::from_secs(1);
-    assert_eq!(builder.clone().build(env).unwrap().request_timeout, Duration::from_secs(2));
+    builder.node.service.request_timeout = Duration::from_secs(1);
+    assert_eq!(builder.clone().build(env).unwrap().service.request_timeout, Duration::from_secs(2));
     builder.claim(Setting::RequestTimeout);
-    assert_eq!(builder.build(env).unwrap().request_timeout, Duration::from_secs(1));
+    assert_eq!(builder.build(env).unwrap().service.request_timeout, Duration::from_secs(1));
 }
 
 #[test]

@@ -6,8 +6,9 @@
 //! times as many changes, others for each seed.
 
 use kuberaft_core::{kv, membership};
-use kuberaft_node::{api, credentials, transport};
+use kuberaft_node::{api, credentials};
 use kuberaft_replica::{replica, storage};
+use kuberaft_runtime::internal::transport;
 
 use crate::{config, declared, k8s};
 
@@ -20,7 +21,7 @@ pub struct FuzzTarget {
 }
 
 /// The fuzz targets of the store.
-pub const TARGETS: [FuzzTarget; 11] = [
+const TARGETS: &[FuzzTarget] = &[
     FuzzTarget {
         name: "peer_frames",
         run: transport::fuzzing::frames,
@@ -48,10 +49,6 @@ pub const TARGETS: [FuzzTarget; 11] = [
     FuzzTarget { name: "settings", run: config::fuzzing::settings, samples: config::fuzzing::samples },
     FuzzTarget { name: "kubernetes", run: k8s::fuzzing::objects, samples: k8s::fuzzing::samples },
     FuzzTarget { name: "legacy", run: storage::fuzzing::legacy, samples: storage::fuzzing::legacy_samples },
-];
-
-/// Those that [`TARGETS`] has no room for, because its length is part of its released type.
-const LATER_TARGETS: &[FuzzTarget] = &[
     FuzzTarget { name: "tokens", run: credentials::fuzzing::tokens, samples: credentials::fuzzing::samples },
     FuzzTarget { name: "declaration", run: declared::fuzzing::document, samples: declared::fuzzing::samples },
     FuzzTarget {
@@ -68,7 +65,7 @@ const LATER_TARGETS: &[FuzzTarget] = &[
 
 /// All fuzz targets.
 pub fn targets() -> impl Iterator<Item = &'static FuzzTarget> {
-    TARGETS.iter().chain(LATER_TARGETS)
+    TARGETS.iter()
 }
 
 /// Runs a target on an input.

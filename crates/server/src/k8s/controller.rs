@@ -15,11 +15,10 @@ use kuberaft_core::internal::{
 };
 use kuberaft_core::membership::latch::Latch;
 use kuberaft_core::membership::{AdminRequest, Pod, is_majority_on_one_node, latch};
-use kuberaft_node::driver;
-use kuberaft_node::driver::internal::replica_facts;
-use kuberaft_node::driver::{Change, ReplicaStatus};
-use kuberaft_node::service::Service;
-use kuberaft_node::service::internal::{RequestError, oversight, parts};
+use kuberaft_node::service::{RequestError, Service};
+use kuberaft_runtime::internal::driver;
+use kuberaft_runtime::internal::driver::internal::replica_facts;
+use kuberaft_runtime::internal::driver::{Change, ReplicaStatus};
 use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -103,11 +102,11 @@ impl Controller {
                     }
                 }
             }
-            let status = parts(&self.service).members.status().ok();
+            let status = self.service.members.status().ok();
             if !status.as_ref().is_some_and(|status| replica_facts(status).leads()) {
                 self.step_back();
             }
-            let state = oversight(&self.service).state();
+            let state = self.service.oversight.state();
             let pause = match status
                 .filter(|status| self.steering.should_look(driver::now(), &replica_facts(status), &state))
             {
@@ -124,7 +123,7 @@ impl Controller {
         self.stuck_jobs = StuckJobs::default();
         self.zone.interrupt();
         self.set_crowded(false);
-        oversight(&self.service).flag(FindingCode::MajorityInOneZone, false);
+        self.service.oversight.flag(FindingCode::MajorityInOneZone, false);
         self.go_on();
     }
 
@@ -146,7 +145,7 @@ impl Controller {
         let course = self.steering.decide_denied(
             driver::now(),
             &replica_facts(status),
-            &oversight(&self.service).state(),
+            &self.service.oversight.state(),
         );
         if let ReleaseStep::HandOver(to) = course.step {
             self.hand_over("hand over to a member that has its role", to).await;
@@ -168,9 +167,9 @@ impl Controller {
         let view = view?;
         self.lacks_service = lacks_service && !view.workload.is_deleted;
         // The reads may have taken seconds.
-        let Ok(status) = parts(&self.service).members.status() else { return Ok(Course::RETRY) };
+        let Ok(status) = self.service.members.status() else { return Ok(Course::RETRY) };
         let replica = replica_facts(&status);
-        let course = self.steering.decide(driver::now(), &view, &replica, &oversight(&self.service).state());
+        let course = self.steering.decide(driver::now(), &view, &replica, &self.service.oversight.state());
         let pause = self.warn(&course);
         if !replica.leads() {
             self.take(course.step, &replica, &view).await?;
@@ -210,7 +209,7 @@ impl Controller {
             ReleaseStep::ScaleDownWaits(why) => self.wait("ScaleDownWaits", why),
             ReleaseStep::RolloutWaits(why) | ReleaseStep::RolloutHeld(why) => self.wait(ROLLOUT_WAITS, why),
             ReleaseStep::Verify { ticket } => {
-                oversight(&self.service).tell(News::VerificationWanted { member: replica.id, ticket });
+                self.service.oversight.tell(News::VerificationWanted { member: replica.id, ticket });
                 self.mention("verifying this member's data before the scale-down");
             }
             ReleaseStep::HandOver(to) => self.hand_over("hand over to a pod that stays ready", to).await,
@@ -226,7 +225,7 @@ impl Controller {
         let members = replica.configuration.members();
         let names: Vec<_> = change.remove.iter().map(|id| members[id].name.clone()).collect();
         let request = AdminRequest::Change { change, expected: Some(expected) };
-        match parts(&self.service).members.change_cluster_here(request, CHANGE_TIMEOUT).await {
+        match self.service.members.change_cluster_here(request, CHANGE_TIMEOUT).await {
             Ok(_) => {
                 let note =
                     format!("removed {}: scaled to {} replicas", names.join(", "), view.workload.replicas);
@@ -267,8 +266,8 @@ impl Controller {
             )
         });
         let missing = unlisted.iter().map(|advice| Condition::new(FindingCode::ServiceMissing, advice));
-        oversight(&self.service).set_release_conditions(stuck.chain(denied).chain(missing).collect());
-        oversight(&self.service).tell(News::RollingOut(course.is_rolling_out));
+        self.service.oversight.set_release_conditions(stuck.chain(denied).chain(missing).collect());
+        self.service.oversight.tell(News::RollingOut(course.is_rolling_out));
         self.service.advise(course.too_few_replicas.clone());
         let stuck = course.stuck.values().map(|advice| ("PodStuck", advice.clone()));
         let too_few = course.too_few_replicas.clone().map(|why| ("TooFewReplicas", why));
@@ -308,7 +307,7 @@ impl Controller {
     /// Returns whether that is a change.
     fn set_crowded(&self, is_so: bool) -> bool {
         self.service.metrics.kube_majority_on_one_node.set(is_so.into());
-        oversight(&self.service).flag(FindingCode::MajorityOnOneMachine, is_so)
+        self.service.oversight.flag(FindingCode::MajorityOnOneMachine, is_so)
     }
 
     async fn look_at_zones(&mut self, set: &StatefulSet, replica: &ReplicaFacts, view: &ReleaseView) {
@@ -320,7 +319,7 @@ impl Controller {
             }
             ZoneSpread::Single(_) | ZoneSpread::Fine => None,
         };
-        let is_new = oversight(&self.service).flag(FindingCode::MajorityInOneZone, crowded.is_some());
+        let is_new = self.service.oversight.flag(FindingCode::MajorityInOneZone, crowded.is_some());
         if let Some(zone) = crowded.filter(|_| is_new) {
             let note =
                 format!("a majority of the voters runs in zone {zone}: losing that zone stops the cluster");
@@ -344,7 +343,7 @@ impl Controller {
         if !zones.keys().any(is_inside) {
             self.announce("LeaderZoneEmpty", format!("no member runs in the preferred zone {zone}"), true);
         }
-        let round = oversight(&self.service).state();
+        let round = self.service.oversight.state();
         let is_healthy = |id: &NodeId| {
             let voter = replica.configuration.voters.get(id).filter(|voter| is_inside(&voter.name));
             let is_ready =
@@ -358,7 +357,7 @@ impl Controller {
         } else if let Some(to) =
             self.zone.successor(Instant::now(), &healthy, round.remedies.allows_zone_transfer)
         {
-            oversight(&self.service).tell(News::ZoneTransfer);
+            self.service.oversight.tell(News::ZoneTransfer);
             self.announce(
                 "LeaderMovesToZone",
                 format!("transferring leadership to a member in zone {zone}"),
@@ -429,7 +428,7 @@ impl Controller {
 
     async fn hand_over(&self, what: &'static str, to: NodeId) {
         let request = AdminRequest::Transfer { to: Some(to) };
-        if let Err(error) = parts(&self.service).members.change_cluster_here(request, CHANGE_TIMEOUT).await {
+        if let Err(error) = self.service.members.change_cluster_here(request, CHANGE_TIMEOUT).await {
             report(what, &error);
         }
     }

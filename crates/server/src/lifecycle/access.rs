@@ -12,9 +12,8 @@ use kuberaft_client::tls;
 use kuberaft_client::tls::PeerTls;
 use kuberaft_client::tls::internal::CurrentAdministrators;
 use kuberaft_node::credentials::{IssuerKeys, IssuerSettings, ReviewToken, ServiceAccounts};
-use kuberaft_node::service::internal::parts;
 use kuberaft_node::service::{AuditLog, OpenTo};
-use kuberaft_node::transport::AdmissionSettings;
+use kuberaft_runtime::internal::transport::AdmissionSettings;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -34,7 +33,7 @@ pub(super) fn peer_admission(node: &Listening) -> AdmissionSettings {
     let is_required = node.config.access.auth.open_to == OpenTo::Nobody;
     // The service holds the transport, so a strong reference would keep both alive after a restart in this process.
     let service = Arc::downgrade(&node.service);
-    let is_enabled = move || service.upgrade().is_some_and(|service| parts(&service).local.is_auth_enabled());
+    let is_enabled = move || service.upgrade().is_some_and(|service| service.local.is_auth_enabled());
     AdmissionSettings {
         client_port: node.tls.client.clone(),
         admits_anyone: node.config.admit == Admit::Anyone,

@@ -6,8 +6,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use kuberaft_core::membership::{InitialCluster, InitialMember};
 use kuberaft_core::raft::{Configuration, Member};
-use kuberaft_node::transport::internal::dialled;
-use kuberaft_node::transport::{PeerDirectory, Resolver};
+use kuberaft_runtime::internal::transport::internal::dialled;
+use kuberaft_runtime::internal::transport::{PeerDirectory, Resolver};
 use kuberaft_types::types::{Name, NodeId};
 
 use super::ServerError;
@@ -111,7 +111,7 @@ impl AddressSources {
 pub(super) fn initial_cluster(config: &NodeSettings) -> Result<InitialCluster, ServerError> {
     let members = config.initial_cluster.peers().iter().map(|peer| InitialMember {
         name: peer.name.to_string(),
-        address: dialled_at(&config.extras.listed_urls, peer.name.as_str())
+        address: dialled_at(&config.ports.listed_urls, peer.name.as_str())
             .next()
             .unwrap_or_else(|| peer.address.to_string()),
     });

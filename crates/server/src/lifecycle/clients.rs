@@ -1,8 +1,7 @@
 //! What the client port is told of this node's settings and surroundings.
 
 use kuberaft_core::raft;
-use kuberaft_node::api::http::internal::{PlaygroundQuery, with_playground};
-use kuberaft_node::api::http::{AllowedHost, ConnectionSettings, HttpSettings, Scenarios};
+use kuberaft_node::api::http::{AllowedHost, ConnectionSettings, HttpSettings, PlaygroundQuery, Scenarios};
 use kuberaft_node::service::ServiceSettings;
 use kuberaft_sim::scenario::{PlaygroundScript, SCENARIOS, Scenario};
 use serde_json::json;
@@ -16,29 +15,19 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// Limits of requests.
 pub(super) fn service_settings(config: &NodeSettings) -> ServiceSettings {
-    let clients = &config.clients;
+    let given = &config.service;
+    let long_key_bytes = if config.has_long_keys { given.value_bytes_max } else { 0 };
     ServiceSettings {
-        request_timeout: config.request_timeout,
-        key_bytes_max: config.limits.key_bytes_max.max(if config.has_long_keys {
-            config.limits.value_bytes_max
-        } else {
-            0
-        }),
-        value_bytes_max: config.limits.value_bytes_max,
-        request_bytes_max: config.limits.request_bytes_max,
+        key_bytes_max: given.key_bytes_max.max(long_key_bytes),
         feature_level: config.raft.feature_level,
         has_peer_tls: config.tls.peer.is_some()
             || config.ports.self_signs_for_peers
-            || config.extras.peer_identity.is_some(),
-        admin_access: clients.admin_access,
+            || config.ports.peer_identity.is_some(),
         // A leader's own clients and what two members forward ahead of its answers (4 MiB each) are below what it takes
         // that is not committed and applied yet (`raft_settings`).
-        request_memory_bytes: clients.request_memory_bytes.unwrap_or_else(|| part(64, 8 << 20, 20 << 20)),
-        watch_progress_interval: clients.watch_progress_interval,
-        slow_request: clients.slow_request,
-        etcd_version: clients.etcd_version.clone(),
-        answer_memory_bytes: clients.answer_memory_bytes.unwrap_or_else(|| part(32, 16 << 20, 256 << 20)),
-        ..ServiceSettings::default()
+        request_memory_bytes: config.request_memory_bytes.unwrap_or_else(|| part(64, 8 << 20, 20 << 20)),
+        answer_memory_bytes: config.answer_memory_bytes.unwrap_or_else(|| part(32, 16 << 20, 256 << 20)),
+        ..given.clone()
     }
 }
 
@@ -58,7 +47,7 @@ pub(super) fn http_settings(config: &NodeSettings, connections: Connections) -> 
     let client_ports = usize::from(!config.ports.skips_client_addr)
         + usize::from(config.etcd_addr.is_some())
         + config.ports.listeners.len();
-    let ops_ports = usize::from(config.ops_addr.is_some()) + config.extras.ops_listeners.len();
+    let ops_ports = usize::from(config.ops_addr.is_some()) + config.ports.ops_listeners.len();
     HttpSettings {
         connections_max: per_listener(connections.clients, client_ports),
         operations_max: per_listener(connections.operations, ops_ports),
@@ -81,20 +70,22 @@ pub(super) fn connection_settings(mut settings: ConnectionSettings) -> Connectio
 fn scenarios() -> Scenarios {
     let list = SCENARIOS
         .map(|&Scenario { name, title, about, .. }| json!({ "name": name, "title": title, "about": about }));
-    let scenarios = Scenarios::new(json!({ "scenarios": list }).to_string(), |name, seed| {
+    Scenarios::new(json!({ "scenarios": list }).to_string(), Some(prepare_playground), |name, seed| {
         let story = Scenario::find(name)?.tell(seed);
         Some(serde_json::to_string(&story).expect("a story has only string keys"))
-    });
-    with_playground(scenarios, |&PlaygroundQuery { seed, nodes, scenario, actions, until_us }| {
-        let script = PlaygroundScript::parse(seed, nodes, scenario, actions, until_us)?;
-        Ok(Box::new(move || script.play()))
     })
+}
+
+fn prepare_playground(query: &PlaygroundQuery<'_>) -> Result<Box<dyn FnOnce() -> Vec<u8> + Send>, String> {
+    let script =
+        PlaygroundScript::parse(query.seed, query.nodes, query.scenario, query.actions, query.until_us)?;
+    Ok(Box::new(move || script.play()))
 }
 
 /// Hosts under which clients may reach this node: those that the administrator allows, those that it tells others,
 /// and the Services of the Kubernetes cluster that it runs in.
 fn allowed_hosts(config: &NodeSettings) -> Vec<AllowedHost> {
-    let mut hosts = config.clients.allowed_hosts.clone();
+    let mut hosts = config.allowed_hosts.clone();
     let own = [&config.client_addr, &config.peer_addr].into_iter();
     let further = [&config.ops_addr, &config.etcd_addr];
     let told = [&config.advertise_client_addr, &config.advertise_peer_addr];

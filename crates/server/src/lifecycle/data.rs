@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use kuberaft_node::driver::FreeBytes;
 use kuberaft_replica::storage::internal::{mark_as_member, place_log};
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Ballast, DataDir, StorageError, kept_aside, space};
+use kuberaft_runtime::internal::driver::FreeBytes;
 use kuberaft_types::internal::Backoff;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
@@ -48,8 +48,8 @@ impl Listening {
         };
         let options = Options { segment_bytes: self.config.log_segment_bytes, ..Options::default() };
         let place = self.config.kubernetes.as_ref().map(kubernetes::place);
-        let wal_dir = self.config.extras.wal_dir.clone();
-        let marks_member = self.config.extras.marks_member;
+        let wal_dir = self.config.wal_dir.clone();
+        let marks_member = self.config.marks_member;
         let open = move || {
             let mut data = DataDir::open(&root, &name, options, &mut wait)?;
             if let Some(place) = place {
@@ -114,7 +114,7 @@ fn warn_of_kept(root: &Path) {
 pub(super) fn free_bytes(config: &NodeSettings) -> FreeBytes {
     let (root, ballast) = (config.data_dir.clone(), ballast(config));
     let is_refused = Mutex::new(false);
-    let (wal, enough) = (root.join("data/wal"), config.disk_reserve_bytes.saturating_mul(2));
+    let (wal, enough) = (root.join("data/wal"), config.driver.disk_reserve_bytes.saturating_mul(2));
     Arc::new(move || {
         let free = space::free_bytes(&root)?;
         // The log's own disk may be small. It needs the reserve, but no room for a copy of the state.
@@ -139,5 +139,5 @@ pub(super) fn free_bytes(config: &NodeSettings) -> FreeBytes {
 }
 
 fn ballast(config: &NodeSettings) -> Ballast {
-    Ballast::new(&config.data_dir, config.disk_reserve_bytes)
+    Ballast::new(&config.data_dir, config.driver.disk_reserve_bytes)
 }

@@ -15,7 +15,7 @@ pub(super) fn quotas(config: &NodeSettings) -> TwoQuotas {
         .map_or(0, |volume| volume.f_blocks.saturating_mul(volume.f_frsize));
     let log_bytes = config.trailing_bytes.saturating_add(2 * u64::from(config.log_segment_bytes));
     let (memory_bytes, settings_bytes) =
-        (memory::memory_quota_bytes(config), config.disk_reserve_bytes.saturating_add(log_bytes));
+        (memory::memory_quota_bytes(config), config.driver.disk_reserve_bytes.saturating_add(log_bytes));
     let fitting = quota_of_volume(size_bytes, memory_bytes, settings_bytes).min(memory::QUOTA_BYTES_MAX);
     // Never below the default of the releases that kept everything in memory.
     let quota_bytes = config

@@ -6,9 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use kuberaft_core::internal::News;
-use kuberaft_node::driver::RunningReplica;
-use kuberaft_node::service::internal::oversight;
 use kuberaft_replica::storage::set_aside;
+use kuberaft_runtime::internal::driver::RunningReplica;
 use kuberaft_types::types::LogIndex;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -90,7 +89,7 @@ impl Draining {
     async fn stop(mut self, ports: ClientPorts, listeners: Listeners) -> Result<(), ServerError> {
         let Listening { service, config, .. } = &self.serving.joined.listening;
         let service = Arc::clone(service);
-        oversight(&service).tell(News::Stopping);
+        service.oversight.tell(News::Stopping);
         service.set_waiting(Some(STOPPING.into()));
         let (handle, config) = (self.serving.handle.clone(), config.clone());
         let until = Instant::now() + config.shutdown_delay;

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use kuberaft_client::tls::TlsError;
 use kuberaft_core::membership::InitialClusterError;
-use kuberaft_node::driver::ReplicaFailure;
-use kuberaft_node::supervision;
-use kuberaft_node::transport::BootstrapError;
 use kuberaft_replica::replica::Unappliable;
 use kuberaft_replica::replica::recovery::Outdated;
 use kuberaft_replica::storage::StorageError;
+use kuberaft_runtime::internal::driver::ReplicaFailure;
+use kuberaft_runtime::internal::supervision;
+use kuberaft_runtime::internal::transport::BootstrapError;
 use kuberaft_types::types::{Address, ClusterId};
 
 use crate::k8s::KubeError;

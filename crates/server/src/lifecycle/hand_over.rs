@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use kuberaft_core::internal::choose_successor;
-use kuberaft_node::driver::internal::replica_facts;
-use kuberaft_node::driver::{AdminRefusal, Handle};
 use kuberaft_node::service::Service;
-use kuberaft_node::service::internal::oversight;
+use kuberaft_runtime::internal::driver::internal::replica_facts;
+use kuberaft_runtime::internal::driver::{AdminRefusal, Handle};
 use tokio::time::{Instant, sleep};
 
 use crate::config::NodeSettings;
@@ -20,7 +19,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) async fn hand_over(handle: &Handle, config: &NodeSettings, service: &Service) {
     let timeout = (config.raft.election_timeout * ELECTION_TIMEOUTS).min(config.shutdown_timeout);
     let give_up = Instant::now() + timeout;
-    while let Some(to) = choose_successor(&replica_facts(&handle.status()), &oversight(service).state()) {
+    while let Some(to) = choose_successor(&replica_facts(&handle.status()), &service.oversight.state()) {
         match handle.transfer_leadership(Some(to), give_up.saturating_duration_since(Instant::now())).await {
             Ok(_) => return tracing::info!("another node leads now"),
             // Another transfer is under way, or the core has just learned that this member cannot take over.

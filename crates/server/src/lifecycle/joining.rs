@@ -10,18 +10,7 @@ use kuberaft_core::membership::{
     silent_before_replaced,
 };
 use kuberaft_node::api::http::own_reports;
-use kuberaft_node::driver::internal::{ReplicaHost, launch_on_disk};
-use kuberaft_node::driver::{Configuration, Handle, Inbox, RunningReplica};
-use kuberaft_node::service::internal::{oversight, parts, serve_from};
 use kuberaft_node::service::{Administration, JoinRules, Service};
-use kuberaft_node::supervision::Spawned;
-use kuberaft_node::transport::internal::{
-    Witness, ask_about_holds, member_reports, member_traffic, peers_of, serve_holds, serve_traffic,
-};
-use kuberaft_node::transport::{
-    BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings, bootstrap,
-};
-use kuberaft_node::{driver, transport};
 use kuberaft_replica::replica::RetentionSettings;
 use kuberaft_replica::replica::internal::{heed, set_trailing_bytes};
 use kuberaft_replica::replica::recovery::RecoveredReplica;
@@ -31,6 +20,16 @@ use kuberaft_replica::storage::data_dir::internal::{
 };
 use kuberaft_replica::storage::files::OsFiles;
 use kuberaft_replica::storage::state::internal::SledStore;
+use kuberaft_runtime::internal::driver::internal::{ReplicaHost, launch_on_disk};
+use kuberaft_runtime::internal::driver::{Configuration, Handle, Inbox, RunningReplica};
+use kuberaft_runtime::internal::supervision::Spawned;
+use kuberaft_runtime::internal::transport::internal::{
+    Witness, ask_about_holds, member_reports, member_traffic, peers_of, serve_holds, serve_traffic,
+};
+use kuberaft_runtime::internal::transport::{
+    BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings, bootstrap,
+};
+use kuberaft_runtime::internal::{driver, transport};
 use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -115,7 +114,7 @@ impl Listening {
         let surroundings = seeder.clone().map_or(surroundings, |seeder| seeder as _);
         let pods = kubernetes.as_ref().map(Kubernetes::addresses);
         let addresses =
-            PeerAddresses::new(listed, &self.config.extras.listed_urls, self.directory.clone(), pods);
+            PeerAddresses::new(listed, &self.config.ports.listed_urls, self.directory.clone(), pods);
         let neighbours =
             Neighbours { surroundings, resolver: addresses.known_resolver(), settings: settings.clone() };
         let audit = data.audit()?;
@@ -194,7 +193,7 @@ impl Listening {
     pub(super) fn peer_settings(&self, pod_secret: Option<&PodSecret>) -> transport::TransportSettings {
         let tls = pod_secret.map(PodSecret::tls).or_else(|| self.tls.peer.clone());
         if let Some(tls) = &tls {
-            oversight(&self.service).watch_certificate(kuberaft_client::tls::internal::dialled_port(tls));
+            self.service.oversight.watch_certificate(kuberaft_client::tls::internal::dialled_port(tls));
         }
         access::admit_administrators(self, tls.clone());
         transport::TransportSettings {
@@ -203,7 +202,7 @@ impl Listening {
             feature_level: self.config.raft.feature_level,
             connections_max: clients::per_listener(
                 self.connections.peers,
-                self.config.extras.peer_listeners.len().max(1),
+                self.config.ports.peer_listeners.len().max(1),
             ),
             ..transport::TransportSettings::default()
         }
@@ -301,7 +300,7 @@ impl Joining {
         let announcing = tasks
             .spawn("announcement", ready::announce(Arc::clone(service), config.advertise_peer_addr.clone()));
         let has_own_data = seeding::has_own_data(config);
-        let follower = Arc::clone(&parts(service).following).keep_following();
+        let follower = Arc::clone(&service.following).keep_following();
         let following = tasks.spawn("follower", async move {
             follower.await;
             let _ = refuse.send(has_own_data).await;
@@ -410,20 +409,14 @@ impl Joining {
         let config = &self.listening.config;
         let quota_bytes = config.retention.quota_bytes.unwrap_or_else(memory::quota_bytes);
         let quotas = super::disks::quotas(config);
-        kuberaft_node::service::internal::oversight(&self.listening.service)
-            .watch_quotas(quotas.total_bytes, quotas.memory_bytes);
+        self.listening.service.oversight.watch_quotas(quotas.total_bytes, quotas.memory_bytes);
         recovered.apply.set_two_quotas(quotas);
         let (apply, log) = (&mut recovered.apply, &mut recovered.log);
         log.retain(config.log_retention_bytes);
         log.hold().archived = recorded_notes(&config.data_dir).archived_entries();
         set_trailing_bytes(log, config.trailing_bytes);
         apply.retain(RetentionSettings { quota_bytes: Some(quota_bytes), ..config.retention });
-        let limits = driver::DriverSettings {
-            checkpoint_interval: config.checkpoint_interval,
-            disk_reserve_bytes: config.disk_reserve_bytes,
-            log_scrub_interval: config.log_scrub_interval,
-            ..driver::DriverSettings::default()
-        };
+        let limits = config.driver.clone();
         let mut lanes = LaneLimits::default();
         lanes.slack_percent = config.fairness_slack_percent;
         let host = ReplicaHost {
@@ -435,7 +428,7 @@ impl Joining {
         };
         launch_on_disk(recovered, host, &limits, &|handle, inbox| {
             if let Some(seeder) = &self.seeder {
-                parts(&self.listening.service).following.set_source(
+                self.listening.service.following.set_source(
                     handle.clone(),
                     Arc::clone(&seeder.source),
                     config.is_verify_interval_set,
@@ -493,8 +486,7 @@ impl Joining {
         });
         self.exchange_questions(service, handle, &peers);
         let others = peers.clone();
-        serve_from(
-            service,
+        service.serve_from(
             handle.clone(),
             administration,
             Arc::new(move |member| member_reports(&others, member)),
@@ -510,15 +502,15 @@ impl Joining {
     /// Lets the service ask the other members about their traffic and their locks, and respond to them.
     fn exchange_questions(&self, service: &Arc<Service>, handle: &Handle, peers: &Peers) {
         let own = Arc::clone(service);
-        serve_traffic(&self.peer_service, Box::new(move || Arc::clone(&parts(&own).top).own_traffic()));
+        serve_traffic(&self.peer_service, Box::new(move || Arc::clone(&own.top).own_traffic()));
         let others = peers.clone();
-        parts(service).top.gather_traffic_by(Box::new(move |member| member_traffic(others.clone(), member)));
+        service.top.gather_traffic_by(Box::new(move |member| member_traffic(others.clone(), member)));
 
-        let queues = Arc::clone(&parts(service).queues);
+        let queues = Arc::clone(&service.queues);
         serve_holds(&self.peer_service, Box::new(move |request| queues.on_holds(request)));
         let others = peers.clone();
         let handle = handle.clone();
-        parts(service).queues.ask_members_by(Box::new(move |request| {
+        service.queues.ask_members_by(Box::new(move |request| {
             let status = handle.status();
             let is_committed = status.configuration_index <= status.commit_index;
             ask_about_holds(&others, &status.configuration, is_committed, request)

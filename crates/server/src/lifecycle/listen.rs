@@ -6,7 +6,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener as StdUnixListener, UnixStream};
 use std::path::Path;
 
-use kuberaft_node::api::http::internal::PortListener;
+use kuberaft_runtime::internal::PortListener;
 use kuberaft_types::types::Address;
 use tokio::net::{TcpListener, TcpSocket, UnixListener, lookup_host};
 
@@ -39,7 +39,6 @@ enum Socket {
 impl Listeners {
     /// Binds all, so that an address in use is known at once.
     pub(super) async fn bind(config: &NodeSettings, spell: Spelling) -> Result<Self, ServerError> {
-        let extras = &config.extras;
         let own = [
             (Setting::ClientAddr, (!config.ports.skips_client_addr).then_some(&config.client_addr), true),
             (Setting::OpsAddr, config.ops_addr.as_ref(), false),
@@ -49,15 +48,15 @@ impl Listeners {
             Some((setting, ClientListener { place: ListenPlace::Tcp(address?.clone()), is_tls }))
         });
         let clients = config.ports.listeners.iter().map(|wanted| (Setting::EtcdAddr, wanted.clone()));
-        let ops = extras.ops_listeners.iter().map(|wanted| (Setting::OpsAddr, wanted.clone()));
+        let ops = config.ports.ops_listeners.iter().map(|wanted| (Setting::OpsAddr, wanted.clone()));
         let (mut ports, mut peers) = (Vec::new(), Vec::new());
         for (setting, wanted) in own.chain(clients).chain(ops) {
-            let socket = Socket::bind(spell(setting), &wanted.place, extras.reuses_ports).await?;
+            let socket = Socket::bind(spell(setting), &wanted.place, config.ports.reuses_ports).await?;
             ports.push(BoundPort { setting, wanted, socket });
         }
-        let own = extras.peer_listeners.is_empty().then(|| ListenPlace::Tcp(config.peer_addr.clone()));
-        for place in own.iter().chain(&extras.peer_listeners) {
-            peers.push(Socket::bind(spell(Setting::PeerAddr), place, extras.reuses_ports).await?);
+        let own = config.ports.peer_listeners.is_empty().then(|| ListenPlace::Tcp(config.peer_addr.clone()));
+        for place in own.iter().chain(&config.ports.peer_listeners) {
+            peers.push(Socket::bind(spell(Setting::PeerAddr), place, config.ports.reuses_ports).await?);
         }
         Ok(Self { peers, ports })
     }

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_client::metrics::Metrics;
-use kuberaft_node::api::http::internal::{PortAccess, serve_port};
+use kuberaft_node::api::connection::{PortAccess, serve_port};
 use kuberaft_node::logging::Lines;
-use kuberaft_node::service::internal::{stale_readers, with_urls};
-use kuberaft_node::service::{MemberAddress, MemberLookup, OpenTo, Service};
-use kuberaft_node::supervision::Tasks;
-use kuberaft_node::transport::internal::{AdvertisedUrls, MemberUrls, announcing, directory_of};
-use kuberaft_node::transport::{PeerDirectory, PeerInfo};
+use kuberaft_node::service::{MemberAddress, MemberLookup, OpenTo, Service, ServiceStart};
+use kuberaft_runtime::internal::supervision::Tasks;
+use kuberaft_runtime::internal::transport::internal::{AdvertisedUrls, MemberUrls, announcing, directory_of};
+use kuberaft_runtime::internal::transport::{PeerDirectory, PeerInfo};
 use tokio::runtime;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -84,14 +83,19 @@ impl Listening {
         let urls = MemberUrls::new(advertised_urls(&config, listeners));
         let directory = directory_of(urls.clone());
         let node = MemberAddress { name: config.name.to_string(), client_addr: Some(client_addr.clone()) };
-        let settings = clients::service_settings(&config);
         let peers = directory.clone();
-        let service = Service::new(node, settings, metrics.clone(), peer_lookup(directory.clone()))
-            .with_rules(config.rules, Arc::new(move |id| peers.connected_for(id)))
-            .with_auth(config.access.auth.clone(), access::audit_log(&config.access, &metrics)?);
-        let (service, settings) =
-            (Arc::new(with_urls(service, urls)), clients::http_settings(&config, connections));
-        let directory = announcing(directory, stale_readers(&service));
+        let service = Arc::new(Service::new(ServiceStart {
+            node,
+            settings: clients::service_settings(&config),
+            metrics: metrics.clone(),
+            directory: peer_lookup(directory.clone()),
+            connected_for: Some(Arc::new(move |id| peers.connected_for(id))),
+            urls,
+            auth: config.access.auth.clone(),
+            audit: access::audit_log(&config.access, &metrics)?,
+        }));
+        let settings = clients::http_settings(&config, connections);
+        let directory = announcing(directory, service.stale_readers());
         let streams = clients::connection_settings(config.connections);
         service.watch_threads(process.threads.clone());
         let http_stop = watch::Sender::new(false);
@@ -105,7 +109,7 @@ impl Listening {
             let access = PortAccess {
                 has_keys: port.setting != Setting::OpsAddr,
                 tls: tls.client.clone().filter(|_| port.wanted.is_tls),
-                also_plain: config.serves_plain_text || config.extras.also_plain.contains(&port.wanted.place),
+                also_plain: config.serves_plain_text || config.ports.also_plain.contains(&port.wanted.place),
             };
             let serving = serve_port(
                 port.listener()?,
@@ -178,5 +182,5 @@ fn advertised_urls(config: &NodeSettings, listeners: &Listeners) -> AdvertisedUr
             config.advertise_client_addr.as_ref().is_some_and(|told| told.port != client.port());
         (is_on_same_host && !is_translated).then_some(etcd.port())
     });
-    AdvertisedUrls { etcd_port, ..config.extras.urls.clone() }
+    AdvertisedUrls { etcd_port, ..config.ports.urls.clone() }
 }

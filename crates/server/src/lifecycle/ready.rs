@@ -6,8 +6,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_node::service::Service;
-use kuberaft_node::service::internal::{RequestError, parts};
+use kuberaft_node::service::{RequestError, Service};
 use kuberaft_types::types::Address;
 use tokio::time::{Instant, sleep};
 
@@ -19,10 +18,10 @@ const RETRIES_MAX: usize = 240;
 /// Waits until the node is ready, and logs it. The text is etcd's, as test suites look for it. To be dropped when the node
 /// stops: it keeps the replica until then, or until clients are served and its address is recorded.
 pub(super) async fn announce(service: Arc<Service>, peer_addr: Option<Address>) {
-    parts(&service).health.until_ready().await;
+    service.health.until_ready().await;
     // Before the first client, who may add a member.
     let mut recorded = record_address(&service, peer_addr.as_ref()).await;
-    parts(&service).local.complete_start();
+    service.local.complete_start();
     tracing::info!("ready to serve client requests");
     if let Err(error) = notify_systemd() {
         tracing::warn!(%error, "cannot tell systemd that this node is ready (NOTIFY_SOCKET)");
@@ -43,13 +42,10 @@ pub(super) async fn announce(service: Arc<Service>, peer_addr: Option<Address>) 
 
 /// The founder of a restored, imported or seeded cluster has no address yet. New members need it, and so does `recover`.
 async fn record_address(service: &Service, address: Option<&Address>) -> Result<(), RequestError> {
-    let status = parts(service).members.status()?;
+    let status = service.members.status()?;
     let is_missing = status.configuration.member(status.node_id).is_some_and(|own| own.peer_addr.is_none());
     let Some(address) = address.filter(|_| is_missing) else { return Ok(()) };
-    parts(service)
-        .members
-        .move_by_id(status.node_id, address.to_string(), Instant::now() + READ_TIMEOUT)
-        .await
+    service.members.move_by_id(status.node_id, address.to_string(), Instant::now() + READ_TIMEOUT).await
 }
 
 /// `sd_notify(3)`. A name that begins with `@` is in the abstract namespace.

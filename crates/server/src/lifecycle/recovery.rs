@@ -4,7 +4,6 @@ use std::io;
 
 use kuberaft_core::plant::Planted;
 use kuberaft_core::raft;
-use kuberaft_node::driver;
 use kuberaft_replica::replica::internal::recover_on_disk;
 use kuberaft_replica::replica::recovery::{RecoveredReplica, RecoveryError, StoredReplica};
 use kuberaft_replica::storage::data_dir::internal::open_without_state;
@@ -13,6 +12,7 @@ use kuberaft_replica::storage::internal::{CheckpointStore, OpenedData};
 use kuberaft_replica::storage::state::internal::SledStore;
 use kuberaft_replica::storage::wal::TornTail;
 use kuberaft_replica::storage::{DataDir, Lock};
+use kuberaft_runtime::internal::driver;
 
 use super::{ServerError, clients, memory};
 use crate::config::NodeSettings;

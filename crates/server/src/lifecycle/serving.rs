@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use kuberaft_core::internal::{DiskFault, Ending, ExitWait};
 use kuberaft_core::kv::internal::ApplyHold;
-use kuberaft_node::driver;
-use kuberaft_node::driver::internal::{InternalHandle, replica_facts};
-use kuberaft_node::driver::{Handle, ReplicaFailure, RunningReplica};
-use kuberaft_node::service::internal::oversight;
-use kuberaft_node::supervision::{Spawned, Tasks};
 use kuberaft_replica::storage::data_dir::internal::is_state_error;
 use kuberaft_replica::storage::{Lock, StorageError};
+use kuberaft_runtime::internal::driver;
+use kuberaft_runtime::internal::driver::internal::{InternalHandle, replica_facts};
+use kuberaft_runtime::internal::driver::{Handle, ReplicaFailure, RunningReplica};
+use kuberaft_runtime::internal::supervision::{Spawned, Tasks};
 use kuberaft_types::types::LogIndex;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -133,7 +132,7 @@ impl Serving {
         loop {
             let fate = kubernetes.fate().await;
             let (now, replica, state) =
-                (driver::now(), replica_facts(&self.handle.status()), oversight(service).state());
+                (driver::now(), replica_facts(&self.handle.status()), service.oversight.state());
             wait.note(now, fate);
             let takes_clients = wait.takes_clients(now, &replica, &state);
             service.set_waiting((!takes_clients).then(|| STOPPING.to_owned()));

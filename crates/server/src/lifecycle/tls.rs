@@ -8,7 +8,7 @@ use kuberaft_client::tls::internal::peer_port_without_ca;
 use kuberaft_client::tls::{
     Acceptor, HeldSecret, HostOf, PeerSource, PeerTls, Port, SecretSettings, SecretSource, TlsError, watch,
 };
-use kuberaft_node::supervision::{Spawned, Tasks};
+use kuberaft_runtime::internal::supervision::{Spawned, Tasks};
 
 use super::kubernetes::HeldSecrets;
 use crate::config::NodeSettings;
@@ -40,7 +40,7 @@ impl Tls {
                 interval = interval.min(look_interval(*lifetime));
                 Some(Port::peer(peer.clone(), config.name.as_str(), metrics)?)
             }
-            None => match config.extras.peer_identity.clone() {
+            None => match config.ports.peer_identity.clone() {
                 Some((identity, is_mutual)) => {
                     Some(peer_port_without_ca(identity, is_mutual, options.peer_tls.clone(), metrics)?)
                 }

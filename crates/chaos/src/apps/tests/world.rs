@@ -9,12 +9,10 @@ use kuberaft_client::tls::Connector;
 use kuberaft_client::tls::internal::reading_once;
 use kuberaft_core::internal::MemberState;
 use kuberaft_core::random::Random;
-use kuberaft_node::api::http::internal::MemoryPort;
-use kuberaft_node::driver::internal::MemoryCluster;
-use kuberaft_node::service::internal::{
-    HoldSafety, HoldsRequest, HoldsResponses, oversight, parts, plant_leaving_by_creation,
-};
-use kuberaft_node::service::{Service, ServiceSettings};
+use kuberaft_node::api::connection::MemoryPort;
+use kuberaft_node::service::{Service, ServiceSettings, plant_leaving_by_creation};
+use kuberaft_runtime::internal::driver::internal::MemoryCluster;
+use kuberaft_runtime::internal::{HoldSafety, HoldsRequest, HoldsResponses};
 use tokio::io::{
     AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, copy_bidirectional, duplex, split,
 };
@@ -100,9 +98,9 @@ impl World {
     async fn run(self: Arc<Self>) {
         loop {
             // Readiness goes by the system's clock, and must not depend on how fast this test runs.
-            let confirmed = Some(kuberaft_node::driver::now().after(Duration::from_hours(1)));
+            let confirmed = Some(kuberaft_runtime::internal::driver::now().after(Duration::from_hours(1)));
             for Member { service, .. } in locked(&self.members).iter().flatten() {
-                oversight(service).publish(Arc::new(MemberState { confirmed, ..MemberState::default() }));
+                service.oversight.publish(Arc::new(MemberState { confirmed, ..MemberState::default() }));
             }
             let connected = self.faults.borrow().members.map(|health| health == Health::Up);
             locked(&self.cluster).tick(self.started.elapsed(), connected);
@@ -132,14 +130,14 @@ impl World {
                 let service = Service::sample(ServiceSettings::default());
                 service.start_on(locked(&self.cluster).restart(at));
                 if self.bug == Some(Bug::EndedCallDeletesItsKey) {
-                    plant_leaving_by_creation(&parts(&service).queues);
+                    plant_leaving_by_creation(&service.queues);
                 }
                 // A strong reference would be a cycle, and keep each seed's cluster in memory.
                 let world = Arc::downgrade(self);
                 let ask = move |request: &HoldsRequest| {
                     world.upgrade().map_or_else(Default::default, |world| world.ask_others(at, request))
                 };
-                parts(&service).queues.ask_members_by(Box::new(ask));
+                service.queues.ask_members_by(Box::new(ask));
                 *member = Some(Member {
                     port: MemoryPort::new(&service),
                     tls: self.certificates.acceptor(),
@@ -161,7 +159,7 @@ impl World {
                 };
                 world.faults.subscribe().wait_for(is_reached).await.unwrap();
                 let member = locked(&world.members)[receiver].clone();
-                member.map_or(HoldSafety::Unsure, |member| parts(&member.service).queues.on_holds(request))
+                member.map_or(HoldSafety::Unsure, |member| member.service.queues.on_holds(request))
             }) as _
         };
         (0..3).filter(|member| *member != sender).map(ask).collect()

@@ -8,6 +8,9 @@ use axum::http::Request;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::{BufMut, Bytes};
+use kuberaft_core::kv::Action;
+use kuberaft_core::kv::internal::{FOOTPRINT_LEVEL, changes_after};
+use kuberaft_types::types::LeaseId;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
 use serde_json::{Value, json};
@@ -20,11 +23,8 @@ use super::{put, txn};
 use crate::api::grpc::all_methods;
 use crate::api::http::all_routes;
 use crate::api::http::tests::TestServer;
-use crate::kv::Action;
-use crate::kv::internal::{FOOTPRINT_LEVEL, changes_after};
 use crate::ledger::Resource;
 use crate::service::Permit;
-use crate::types::LeaseId;
 
 /// Keys, and also leases and changes in the history.
 const SIZES: [usize; 2] = [2_000, 20_000];
@@ -135,7 +135,7 @@ fn probes() -> Vec<Probe> {
 
 async fn write(server: &TestServer, action: impl Into<Action>) {
     let deadline = Instant::now() + PATIENCE;
-    server.service.keys().write(&Permit::default(), action.into().into(), deadline).await.unwrap();
+    server.service.keys.write(&Permit::default(), action.into().into(), deadline).await.unwrap();
 }
 
 async fn fill(server: &TestServer, prefix: &str, count: usize, lease: LeaseId) {
@@ -148,7 +148,7 @@ async fn fill(server: &TestServer, prefix: &str, count: usize, lease: LeaseId) {
 async fn prepare(server: &TestServer, count: usize) {
     Arc::make_mut(&mut server.replica.status.write().unwrap().configuration).feature_level = FOOTPRINT_LEVEL;
     fill(server, "gone/", count, LeaseId::NONE).await;
-    write(server, txn([crate::kv::Op::Delete(crate::kv::Keys::prefix(b"gone/"))])).await;
+    write(server, txn([kuberaft_core::kv::Op::Delete(kuberaft_core::kv::Keys::prefix(b"gone/"))])).await;
     for id in 1..=count as u64 {
         write(server, Action::Grant { lease: LeaseId(id), ttl_seconds: 3_600 }).await;
     }
@@ -221,7 +221,9 @@ async fn excess(server: &TestServer, meter: &Meter, probe: &Probe) -> Option<i64
     connection.abort();
     drop((calls, unread, client));
     let ledger = &server.service.ledger;
-    assert!(until(|| ledger.total_bytes() == 0 && !server.service.maintenance.snapshots.is_in_use()).await);
+    assert!(
+        until(|| ledger.total_bytes() == 0 && !server.service.maintenance.state.snapshots.is_in_use()).await
+    );
     found
 }
 

@@ -6,9 +6,8 @@ mod calls;
 mod stored;
 
 use bytes::Bytes;
-
-use crate::kv::{Op, Txn};
-use crate::types::LeaseId;
+use kuberaft_core::kv::{Op, Txn};
+use kuberaft_types::types::LeaseId;
 
 fn txn(ops: impl IntoIterator<Item = Op>) -> Txn {
     Txn { success: ops.into_iter().collect(), ..Txn::default() }

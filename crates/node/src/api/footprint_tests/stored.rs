@@ -1,15 +1,18 @@
 //! What is stored takes no more than the memory quota counts, also while all of it is deleted.
 
-use super::allocator::Meter;
-use super::{put, txn};
-use crate::kv::access::{
+use kuberaft_core::kv::access::{
     AccessChange, Declaration, DeclaredUser, Permission, Principal, Rights, TenantQuota,
 };
-use crate::kv::internal::{ClockReading, FOOTPRINT_LEVEL, StateMachine, StateRecord, WallTime, mark_time};
-use crate::kv::{
+use kuberaft_core::kv::internal::{
+    ClockReading, FOOTPRINT_LEVEL, StateMachine, StateRecord, WallTime, mark_time,
+};
+use kuberaft_core::kv::{
     Action, Command, Keys, KnownLeader, LeaseTimer, Op, RangeRequest, Sort, SortBy, Store, Submission, Work,
 };
-use crate::types::{Instant, LeaseId, LogIndex, LogTime, Term};
+use kuberaft_types::types::{Instant, LeaseId, LogIndex, LogTime, Term};
+
+use super::allocator::Meter;
+use super::{put, txn};
 
 /// The larger one is deleted in bulk.
 const SIZES: [usize; 2] = [4_000, 70_000];
@@ -165,11 +168,14 @@ fn a_large_value_and_the_history_take_no_more_than_they_are_charged() {
     for count in SIZES {
         measuring(|member, meter| {
             // A member's cache holds the values, and is charged for them. Here nothing does.
-            let mut store = Store::at(crate::types::Revision(u64::MAX >> 1));
+            let mut store = Store::at(kuberaft_types::types::Revision(u64::MAX >> 1));
             for number in 0..count as u64 {
-                let at = crate::types::RowRevision { main: crate::types::Revision(number + 2), sub: 0 };
+                let at = kuberaft_types::types::RowRevision {
+                    main: kuberaft_types::types::Revision(number + 2),
+                    sub: 0,
+                };
                 let key = format!("{:060}", number % 1_000);
-                let row = crate::kv::Row::put(at, key.as_bytes(), b"", at.main, 1, LeaseId::NONE);
+                let row = kuberaft_core::kv::Row::put(at, key.as_bytes(), b"", at.main, 1, LeaseId::NONE);
                 store.load(StateRecord::Row(row.as_stub(number, 4_096, 0)));
             }
             member.store = store;

@@ -4,6 +4,10 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use kuberaft_backup::internal::permission_message;
+use kuberaft_core::kv::Keys;
+use kuberaft_core::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
+use kuberaft_core::kv::internal::{role_named, user_named};
+use kuberaft_types::types::Password;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -11,18 +15,14 @@ use super::status::{NO_PERMISSION, refuse};
 use super::{Call, keys};
 use crate::etcd::authpb::permission::Type;
 use crate::etcd::{authpb, etcdserverpb as pb};
-use crate::kv::Keys;
-use crate::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
-use crate::kv::internal::{role_named, user_named};
 use crate::service::{RequestError, UserOps};
-use crate::types::Password;
 
 type Reply<M> = Result<M, Status>;
 
 impl Call {
     /// Makes a change, and returns the header of its response.
     async fn change_access(&self, change: AccessChange) -> Result<Option<pb::ResponseHeader>, Status> {
-        self.header(self.service.users().change(&self.permit, change, self.deadline()).await?)
+        self.header(self.service.users.change(&self.permit, change, self.deadline()).await?)
     }
 
     /// The hash of `password` or, if that is empty, the one that the client has made.
@@ -33,7 +33,7 @@ impl Call {
         if password.is_empty() && !hashed.is_empty() {
             return Ok(UserOps::given_hash(BASE64_STANDARD.decode(hashed).ok())?);
         }
-        Ok(self.service.users().hash_password(&Password::new(password), deadline).await?)
+        Ok(self.service.users.hash_password(&Password::new(password), deadline).await?)
     }
 }
 
@@ -60,7 +60,7 @@ impl Call {
     }
 
     pub(super) async fn auth_status(&self, _: pb::AuthStatusRequest) -> Reply<pb::AuthStatusResponse> {
-        let view = self.service.access().latest(self.deadline()).await?;
+        let view = self.service.access.latest(self.deadline()).await?;
         let (enabled, auth_revision) = (view.access().is_enabled(), view.access().revision());
         Ok(pb::AuthStatusResponse { header: self.header_now()?, enabled, auth_revision })
     }
@@ -70,11 +70,8 @@ impl Call {
         request: pb::AuthenticateRequest,
     ) -> Reply<pb::AuthenticateResponse> {
         let pb::AuthenticateRequest { name, password } = request;
-        let token = self
-            .service
-            .access()
-            .login(&self.permit, &name, &Password::new(password), self.deadline())
-            .await?;
+        let token =
+            self.service.access.login(&self.permit, &name, &Password::new(password), self.deadline()).await?;
         Ok(pb::AuthenticateResponse { header: self.header_now()?, token })
     }
 
@@ -90,9 +87,9 @@ impl Call {
 
     pub(super) async fn user_get(&self, request: pb::AuthUserGetRequest) -> Reply<pb::AuthUserGetResponse> {
         let pb::AuthUserGetRequest { name } = request;
-        let visible = self.service.users().visible(&self.permit, self.deadline()).await?;
+        let visible = self.service.users.visible(&self.permit, self.deadline()).await?;
         if !visible.shows_user(&name) {
-            return Err(self.service.access().deny(&self.permit).into());
+            return Err(self.service.access.deny(&self.permit).into());
         }
         let user =
             user_named(visible.view.access(), &name).ok_or(RequestError::from(AccessError::UserNotFound))?;
@@ -101,7 +98,7 @@ impl Call {
     }
 
     pub(super) async fn user_list(&self, _: pb::AuthUserListRequest) -> Reply<pb::AuthUserListResponse> {
-        let visible = self.service.users().visible(&self.permit, self.deadline()).await?;
+        let visible = self.service.users.visible(&self.permit, self.deadline()).await?;
         let users = visible.users().map(|(name, _)| name.clone()).collect();
         Ok(pb::AuthUserListResponse { header: self.header(visible.view.revision())?, users })
     }
@@ -157,9 +154,9 @@ impl Call {
 
     pub(super) async fn role_get(&self, request: pb::AuthRoleGetRequest) -> Reply<pb::AuthRoleGetResponse> {
         let pb::AuthRoleGetRequest { role: name } = request;
-        let visible = self.service.users().visible(&self.permit, self.deadline()).await?;
+        let visible = self.service.users.visible(&self.permit, self.deadline()).await?;
         if !visible.shows_role(&name) {
-            return Err(self.service.access().deny(&self.permit).into());
+            return Err(self.service.access.deny(&self.permit).into());
         }
         let role =
             role_named(visible.view.access(), &name).ok_or(RequestError::from(AccessError::RoleNotFound))?;
@@ -170,7 +167,7 @@ impl Call {
     }
 
     pub(super) async fn role_list(&self, _: pb::AuthRoleListRequest) -> Reply<pb::AuthRoleListResponse> {
-        let visible = self.service.users().visible(&self.permit, self.deadline()).await?;
+        let visible = self.service.users.visible(&self.permit, self.deadline()).await?;
         let roles = visible.roles().map(|(name, _)| name.clone()).collect();
         Ok(pb::AuthRoleListResponse { header: self.header(visible.view.revision())?, roles })
     }

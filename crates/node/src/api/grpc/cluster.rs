@@ -1,6 +1,8 @@
 //! etcd's service `Cluster`. A [`Reservation`] shows as a member that has not started.
 
+use kuberaft_core::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
 use kuberaft_runtime::internal::{AdvertisedUrls, dialled};
+use kuberaft_types::types::{Address, NodeId, Revision};
 use tonic::Status;
 
 use super::Call;
@@ -9,9 +11,7 @@ use crate::etcd::etcdserverpb::{
     MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest,
     MemberUpdateResponse, ResponseHeader,
 };
-use crate::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
 use crate::service::RequestError;
-use crate::types::{Address, NodeId, Revision};
 
 impl Call {
     /// All members. etcd names them by URLs. Those for clients have the scheme by which the request came.
@@ -92,7 +92,7 @@ impl Call {
         self.permit.describe_change(|| {
             format!("add a {} at {address}", if is_learner { "learner" } else { "member" })
         });
-        let NodeId(id) = self.service.members().add_reservation(address, is_learner, self.deadline()).await?;
+        let NodeId(id) = self.service.members.add_reservation(address, is_learner, self.deadline()).await?;
         let members = self.members()?;
         let peer_ur_ls = request.peer_ur_ls;
         let member = Some(Member { id, peer_ur_ls, is_learner, ..Member::default() });
@@ -104,7 +104,7 @@ impl Call {
         request: MemberRemoveRequest,
     ) -> Result<MemberRemoveResponse, Status> {
         self.permit.describe_change(|| format!("remove member {}", NodeId(request.id)));
-        self.service.members().remove_by_id(NodeId(request.id), self.deadline()).await?;
+        self.service.members.remove_by_id(NodeId(request.id), self.deadline()).await?;
         let members = self.members()?;
         Ok(MemberRemoveResponse { header: self.members_header()?, members })
     }
@@ -122,14 +122,14 @@ impl Call {
             ));
         }
         self.permit.describe_change(|| format!("move member {} to {address}", NodeId(request.id)));
-        self.service.members().move_by_id(NodeId(request.id), address, self.deadline()).await?;
+        self.service.members.move_by_id(NodeId(request.id), address, self.deadline()).await?;
         let members = self.members()?;
         Ok(MemberUpdateResponse { header: self.members_header()?, members })
     }
 
     pub(super) async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse, Status> {
         if request.linearizable {
-            self.service.local().read_barrier(self.deadline()).await?;
+            self.service.local.read_barrier(self.deadline()).await?;
         }
         let members = self.members()?;
         Ok(MemberListResponse { header: self.members_header()?, members })
@@ -140,7 +140,7 @@ impl Call {
         request: MemberPromoteRequest,
     ) -> Result<MemberPromoteResponse, Status> {
         self.permit.describe_change(|| format!("promote member {}", NodeId(request.id)));
-        self.service.members().promote_by_id(NodeId(request.id), self.deadline()).await?;
+        self.service.members.promote_by_id(NodeId(request.id), self.deadline()).await?;
         self.service.metrics.learner_promote_successes.inc();
         let members = self.members()?;
         Ok(MemberPromoteResponse { header: self.members_header()?, members })

@@ -9,12 +9,12 @@ use axum::http::HeaderMap;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
+use kuberaft_client::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 use prost_reflect::MethodDescriptor;
 use tokio::time::Instant;
 use tonic::Code;
 
 use super::GrpcResult;
-use crate::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 
 /// The codes that the dashboard and the alerts count as failures. A client that times out often cancels its call.
 const FAILURE_CODES: [&str; 6] =

@@ -1,6 +1,7 @@
 //! etcd's service `Election`: who of some clients leads.
 
 use futures_util::stream;
+use kuberaft_types::types::Revision;
 use tonic::Status;
 
 use super::Call;
@@ -11,11 +12,10 @@ use crate::etcd::v3electionpb::{
     ProclaimResponse, ResignRequest, ResignResponse,
 };
 use crate::service::{ElectionObserver, QueuePlace};
-use crate::types::Revision;
 
 impl Call {
     async fn next_leader(&self, observer: &mut ElectionObserver) -> Result<LeaderResponse, Status> {
-        let leader = observer.next(self.service.queues()).await?;
+        let leader = observer.next(&self.service.queues).await?;
         Ok(LeaderResponse {
             header: self.header(leader.mod_revision())?,
             kv: Some(key_value(&leader, false)),
@@ -38,7 +38,7 @@ fn place(leader: Option<LeaderKey>) -> Result<QueuePlace, Status> {
 impl Call {
     pub(super) async fn campaign(&self, request: CampaignRequest) -> Result<CampaignResponse, Status> {
         let CampaignRequest { name, lease, value } = request;
-        let place = self.service.queues().acquire(&self.permit, &name, lease_id(lease), Some(value)).await?;
+        let place = self.service.queues.acquire(&self.permit, &name, lease_id(lease), Some(value)).await?;
         let leader = LeaderKey {
             name,
             key: place.key,
@@ -50,22 +50,22 @@ impl Call {
 
     pub(super) async fn proclaim(&self, request: ProclaimRequest) -> Result<ProclaimResponse, Status> {
         let ProclaimRequest { leader, value } = request;
-        let revision = self.service.queues().proclaim(&self.permit, &place(leader)?, value).await?;
+        let revision = self.service.queues.proclaim(&self.permit, &place(leader)?, value).await?;
         Ok(ProclaimResponse { header: self.header(revision)? })
     }
 
     pub(super) async fn leader(&self, request: LeaderRequest) -> Result<LeaderResponse, Status> {
         let LeaderRequest { name } = request;
-        let (found, revision) = self.service.queues().candidates(&self.permit, &name, 1).await?;
+        let (found, revision) = self.service.queues.candidates(&self.permit, &name, 1).await?;
         let leader = found.first().ok_or_else(|| Status::unknown("election: no leader"))?;
-        let leader = &self.service.keys().load_value(&self.permit, leader.clone(), self.deadline()).await?;
+        let leader = &self.service.keys.load_value(&self.permit, leader.clone(), self.deadline()).await?;
         let (header, kv) = (self.header(revision)?, Some(key_value(leader, false)));
         Ok(LeaderResponse { header, kv })
     }
 
     pub(super) async fn observe(&self, request: LeaderRequest) -> Result<Messages<LeaderResponse>, Status> {
         let LeaderRequest { name } = request;
-        let observer = self.service.queues().observe(&self.permit, &name).await?;
+        let observer = self.service.queues.observe(&self.permit, &name).await?;
         let leaders = stream::unfold(Some((self.clone(), observer)), |state| async move {
             let (api, mut observer) = state?;
             match api.next_leader(&mut observer).await {
@@ -78,7 +78,7 @@ impl Call {
 
     pub(super) async fn resign(&self, request: ResignRequest) -> Result<ResignResponse, Status> {
         let ResignRequest { leader } = request;
-        let revision = self.service.queues().leave(&self.permit, &place(leader)?).await?;
+        let revision = self.service.queues.leave(&self.permit, &place(leader)?).await?;
         Ok(ResignResponse { header: self.header(revision)? })
     }
 }

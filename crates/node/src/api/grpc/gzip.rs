@@ -57,14 +57,14 @@ impl Call {
             return Err(RequestError::too_large("body", bytes_max).into());
         }
         // Requests that wait for more memory while they hold some could use it all up.
-        let _waiting = self.service.charges().hold(self.permit.holder(), bytes.len())?;
+        let _waiting = self.service.charges.hold(self.permit.holder(), bytes.len())?;
         drop(share);
         let share = self.service.request_memory.acquire(self.permit.holder(), claimed, deadline).await?;
         let bytes = if claimed <= SMALL_BYTES {
             expand(&bytes, claimed)?
         } else {
             let expanding = move |_: &dyn Fn() -> bool| Some(expand(&bytes, claimed));
-            self.service.keys().run_long_read(&self.permit, deadline, expanding).await??
+            self.service.keys.run_long_read(&self.permit, deadline, expanding).await??
         };
         Ok(ReceivedBody { bytes, share, deadline })
     }

@@ -17,6 +17,7 @@ use futures_util::task::AtomicWaker;
 use futures_util::{FutureExt, StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Frame;
+use kuberaft_types::types::LeaseId;
 use prost::Message;
 use tonic::Status;
 
@@ -24,7 +25,6 @@ use super::unary::decode;
 use super::{Call, GrpcResult, PREFIX_BYTES, STREAMED_BYTES_MAX, keys, sending};
 use crate::etcd::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::service::ErrorCode;
-use crate::types::LeaseId;
 
 /// Renewals of one stream that are in flight.
 const RENEWALS_MAX: usize = 256;
@@ -173,12 +173,12 @@ async fn renew(api: Call, leases: Vec<LeaseId>) -> RenewedBatch {
         Ok(header) => header,
         Err(status) => return RenewedBatch { failure: Some(status), ..batch },
     };
-    let renewed = api.service.leasing().renew_all(&api.permit, &leases, api.deadline()).await;
+    let renewed = api.service.leasing.renew_all(&api.permit, &leases, api.deadline()).await;
     let mut responses = Vec::with_capacity(RESPONSE_BYTES * leases.len());
     for (lease, renewed) in leases.iter().zip(renewed) {
         let ttl = match renewed {
             Ok(seconds) => keys::signed(seconds),
-            Err(error) if error.code() == ErrorCode::LeaseNotFound => 0,
+            Err(error) if error.code == ErrorCode::LeaseNotFound => 0,
             Err(error) => {
                 batch.failure = Some(error.into());
                 break;
@@ -188,7 +188,7 @@ async fn renew(api: Call, leases: Vec<LeaseId>) -> RenewedBatch {
         responses.put_uint(response.encoded_len() as u64, PREFIX_BYTES);
         response.encode(&mut responses).expect("a vector grows");
     }
-    api.service.meters().count_messages(&api.permit, leases.len(), batch.failure.is_some());
+    api.service.meters.count_messages(&api.permit, leases.len(), batch.failure.is_some());
     RenewedBatch { responses: responses.into(), ..batch }
 }
 

@@ -2,6 +2,11 @@
 
 use bytes::Bytes;
 pub(super) use kuberaft_backup::internal::{key_value, signed};
+use kuberaft_core::kv::{
+    Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, RangeResult, Relation, Row, Sort,
+    SortBy, Txn, TxnResult,
+};
+use kuberaft_types::types::{LeaseId, Revision};
 use tonic::Status;
 
 use super::late::LateMessage;
@@ -10,11 +15,6 @@ use crate::etcd::etcdserverpb::compare::{CompareResult, CompareTarget as Target,
 use crate::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::etcd::etcdserverpb::request_op::Request;
 use crate::etcd::etcdserverpb::{self as pb, ResponseHeader};
-use crate::kv::{
-    Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, RangeResult, Relation, Row, Sort,
-    SortBy, Txn, TxnResult,
-};
-use crate::types::{LeaseId, Revision};
 
 // Numbers of the fields that hold rows or other answers.
 const RANGE_KVS: u32 = 2;

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
+use kuberaft_core::kv::{Action, Filter, Keys, Op, OpResult, RangeResult, Txn, TxnResult};
+use kuberaft_runtime::internal::driver::{Refusal, RefusalReason};
+use kuberaft_types::types::{Consistency, Revision};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::late::LateMessage;
 use super::status::after_write;
 use super::{Call, keys};
-use crate::driver::{Refusal, RefusalReason};
 use crate::etcd::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader,
     TxnRequest,
 };
-use crate::kv::{Action, Filter, Keys, Op, OpResult, RangeResult, Txn, TxnResult};
 use crate::service::RequestError;
-use crate::types::{Consistency, Revision};
 
 /// Between two checks whether compacted history has left the memory.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(5);
@@ -62,7 +62,7 @@ impl Call {
         let txn = Txn { success: [op].into(), ..Txn::default() };
         let TxnResult { revision, mut results, .. } = self
             .service
-            .keys()
+            .keys
             .write_showing(&self.permit, txn.into(), shown.into_iter().collect(), deadline)
             .await?;
         Ok((revision, results.pop()))
@@ -76,7 +76,7 @@ impl Call {
         let wanted = keys::range(&request)?;
         let (found, revision) = self
             .service
-            .keys()
+            .keys
             .range(&self.permit, &wanted, consistency(request.serializable), deadline)
             .await?;
         let header = self.header(revision)?;
@@ -101,7 +101,7 @@ impl Call {
         }
         let (found, revision) = self
             .service
-            .keys()
+            .keys
             .range(&self.permit, &wanted, consistency(request.serializable), deadline)
             .await?;
         let header = self.header(revision)?;
@@ -141,10 +141,10 @@ impl Call {
         let txn = keys::txn(&request)?;
         let is_read_only = txn.is_read_only();
         let result = if is_read_only && keys::is_serializable(&request) {
-            self.service.keys().read_txn(&self.permit, &txn, Consistency::Stale, deadline).await?
+            self.service.keys.read_txn(&self.permit, &txn, Consistency::Stale, deadline).await?
         } else {
             self.service
-                .keys()
+                .keys
                 .write_showing(&self.permit, txn.into(), keys::shown_by_txn(&request), deadline)
                 .await?
         };
@@ -164,7 +164,7 @@ impl Call {
         // Everything before revision 1 is compacted from the start.
         let revision = Revision(u64::try_from(request.revision).unwrap_or(0));
         let result =
-            self.service.keys().write(&self.permit, Action::Compact(revision).into(), deadline).await?;
+            self.service.keys.write(&self.permit, Action::Compact(revision).into(), deadline).await?;
         let replica = self.service.handle()?;
         while request.physical && replica.store().is_some_and(|store| !store.is_swept()) {
             if Instant::now() >= deadline {

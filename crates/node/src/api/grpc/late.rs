@@ -7,15 +7,15 @@ use std::collections::VecDeque;
 use std::vec::IntoIter;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kuberaft_core::kv::Row;
+use kuberaft_types::types::Revision;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use smallvec::SmallVec;
 use tonic::Status;
 
 use crate::etcd::mvccpb::event::EventType;
-use crate::kv::Row;
 use crate::service::take_cached;
-use crate::types::Revision;
 
 /// A piece ends with the row that makes it this long.
 pub(super) const PIECE_BYTES: usize = 64 << 10;
@@ -409,12 +409,13 @@ fn put_field_head(field: u32, content_bytes: usize, out: &mut BytesMut) {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{LeaseId, RowRevision};
+
     use super::*;
     use crate::api::grpc::keys::key_value;
     use crate::etcd::etcdserverpb::response_op::Response::ResponseRange;
     use crate::etcd::etcdserverpb::{RangeResponse, ResponseOp, TxnResponse, WatchResponse};
     use crate::etcd::mvccpb::{Event, KeyValue};
-    use crate::types::{LeaseId, RowRevision};
 
     fn rows() -> Vec<Row> {
         let row = |main, key: &str, bytes, lease| {

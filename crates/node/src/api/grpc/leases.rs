@@ -1,5 +1,6 @@
 //! etcd's service `Lease`.
 
+use kuberaft_core::kv::Row;
 use tonic::Status;
 
 use super::late::LateMessage;
@@ -9,7 +10,6 @@ use crate::etcd::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
     LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use crate::kv::Row;
 use crate::service::LEASE_SECONDS_MAX;
 
 /// Number of the field `LeaseTimeToLiveResponse.keys`.
@@ -26,7 +26,7 @@ impl Call {
             return Err(refuse(LONG_LEASE));
         }
         let wanted = (id != 0).then(|| keys::lease_id(id));
-        let lease = self.service.leasing().grant(&self.permit, wanted, ttl, self.deadline()).await?;
+        let lease = self.service.leasing.grant(&self.permit, wanted, ttl, self.deadline()).await?;
         Ok(LeaseGrantResponse {
             header: self.header_now()?,
             id: lease.0.cast_signed(),
@@ -41,7 +41,7 @@ impl Call {
     ) -> Result<LeaseRevokeResponse, Status> {
         let LeaseRevokeRequest { id } = request;
         let (revision, _) =
-            self.service.leasing().revoke(&self.permit, keys::lease_id(id), None, self.deadline()).await?;
+            self.service.leasing.revoke(&self.permit, keys::lease_id(id), None, self.deadline()).await?;
         Ok(LeaseRevokeResponse { header: self.header(revision)? })
     }
 
@@ -51,7 +51,7 @@ impl Call {
     ) -> Result<LateMessage, Status> {
         let LeaseTimeToLiveRequest { id, keys } = request;
         let lease =
-            self.service.leasing().get(&self.permit, self::keys::lease_id(id), keys, self.deadline()).await?;
+            self.service.leasing.get(&self.permit, self::keys::lease_id(id), keys, self.deadline()).await?;
         let header = self.header_now()?;
         let Some((lease, remaining)) = lease else {
             return Ok(LateMessage::of(&LeaseTimeToLiveResponse {
@@ -73,18 +73,18 @@ impl Call {
         };
         Ok(self
             .service
-            .keys()
+            .keys
             .build(&self.permit, count * size_of::<Row>(), self.deadline(), with_keys)
             .await?)
     }
 
     pub(super) async fn lease_leases(&self, _: LeaseLeasesRequest) -> Result<LateMessage, Status> {
-        let leases = self.service.leasing().list(&self.permit, self.deadline()).await?;
+        let leases = self.service.leasing.list(&self.permit, self.deadline()).await?;
         let (header, bytes) = (self.header_now()?, leases.len_max() * LISTED_BYTES);
         let encode = move || {
             let leases = leases.iter().map(|lease| LeaseStatus { id: lease.record().id.0.cast_signed() });
             LateMessage::of(&LeaseLeasesResponse { header, leases: leases.collect() })
         };
-        Ok(self.service.keys().build(&self.permit, bytes, self.deadline(), encode).await?)
+        Ok(self.service.keys.build(&self.permit, bytes, self.deadline(), encode).await?)
     }
 }

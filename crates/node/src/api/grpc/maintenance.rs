@@ -6,6 +6,14 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use kuberaft_backup::internal::{etcd_hash, write_etcd_snapshot};
+use kuberaft_core::kv::access::AccessChange;
+use kuberaft_core::kv::follow::FollowChange;
+use kuberaft_core::kv::internal::row_estimate;
+use kuberaft_core::kv::{Keys, RevisionError};
+use kuberaft_core::membership::AdminRequest;
+use kuberaft_runtime::internal::driver::RoleName;
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_types::types::{Consistency, NodeId, Revision};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -13,22 +21,14 @@ use super::late::LateMessage;
 use super::sending::Messages;
 use super::status::{BAD_TRANSFEREE, NO_LEADER, NOT_LEADER, refuse};
 use super::{Call, keys};
-use crate::driver::RoleName;
-use crate::driver::internal::InternalHandle;
 use crate::etcd::etcdserverpb::alarm_request::AlarmAction;
 use crate::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
     HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
-use crate::kv::access::AccessChange;
-use crate::kv::follow::FollowChange;
-use crate::kv::internal::row_estimate;
-use crate::kv::{Keys, RevisionError};
-use crate::membership::AdminRequest;
-use crate::service::{RequestError, RequestFailure};
+use crate::service::{ErrorCode, RequestError};
 use crate::source::AccessResponse;
-use crate::types::{Consistency, NodeId, Revision};
 
 /// How long another node may take to become the leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,7 +50,7 @@ impl Call {
     async fn fences(&self, asked: (AlarmAction, AlarmType), id: u64) -> Result<Vec<AlarmMember>, Status> {
         let raised = self.service.handle()?.access().access().follow().fences.clone();
         let change = async |change| {
-            self.service.promotion().change(&self.permit, change, self.deadline()).await.map(|()| vec![id])
+            self.service.promotion.change(&self.permit, change, self.deadline()).await.map(|()| vec![id])
         };
         let ids = match asked {
             (AlarmAction::Get, AlarmType::None | AlarmType::Corrupt) => raised,
@@ -68,9 +68,9 @@ impl Call {
 
     /// Serves [`ACCESS_CALL`](crate::source::ACCESS_CALL).
     pub(super) async fn access_for_standby(&self, (): (), deadline: Instant) -> Result<LateMessage, Status> {
-        self.service.local().read_barrier(deadline).await?;
+        self.service.local.read_barrier(deadline).await?;
         let encoded = self.service.handle()?.access().access().encode().into();
-        self.service.access().require_root(&self.permit, deadline).await?;
+        self.service.access.require_root(&self.permit, deadline).await?;
         LateMessage::of(&AccessResponse { encoded }).framed()
     }
 
@@ -78,22 +78,22 @@ impl Call {
     pub(super) async fn alarm(&self, request: AlarmRequest) -> Result<AlarmResponse, Status> {
         let AlarmRequest { action, alarm: wanted, member_id } = request;
         if action != i32::from(AlarmAction::Get) {
-            self.service.access().require_root(&self.permit, self.deadline()).await?;
+            self.service.access.require_root(&self.permit, self.deadline()).await?;
         }
         // `etcdctl endpoint health` is a linearizable read and this call. Its user may stop the next voter afterwards.
-        self.service.local().await_promotion(self.deadline()).await?;
-        self.service.local().check_place()?;
+        self.service.local.await_promotion(self.deadline()).await?;
+        self.service.local.check_place()?;
         let (Ok(action), Ok(wanted)) = (AlarmAction::try_from(action), AlarmType::try_from(wanted)) else {
             return Err(Status::invalid_argument("unknown alarm action or type"));
         };
         if wanted == AlarmType::Corrupt {
             // A standby relies on this list, so it must not be stale for lack of a quorum.
-            self.service.local().read_barrier(self.deadline()).await?;
+            self.service.local.read_barrier(self.deadline()).await?;
         }
-        let mut members = self.service.access().latest(self.deadline()).await?.access().alarms().clone();
-        let own = self.service.health().space_alarms().into_iter().next();
+        let mut members = self.service.access.latest(self.deadline()).await?.access().alarms().clone();
+        let own = self.service.health.space_alarms().into_iter().next();
         let change = async |change| {
-            let changed = self.service.users().change(&self.permit, change, self.deadline()).await;
+            let changed = self.service.users.change(&self.permit, change, self.deadline()).await;
             changed.map(|_| BTreeSet::from([member_id]))
         };
         let fences = self.fences((action, wanted), member_id).await?;
@@ -159,7 +159,7 @@ impl Call {
     }
 
     pub(super) async fn hash_kv(&self, request: HashKvRequest) -> Result<HashKvResponse, Status> {
-        let view = self.service.local().loaded_store(self.deadline()).await?.view();
+        let view = self.service.local.loaded_store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
         let (at, named) = match u64::try_from(request.revision) {
             Ok(0) | Err(_) => (now, false),
@@ -168,7 +168,7 @@ impl Call {
         if at > now {
             return Err(RequestError::from(RevisionError::Future).into());
         }
-        let (hash, compacted) = match self.service.maintenance.hashes.of(at).await {
+        let (hash, compacted) = match self.service.maintenance.state.hashes.of(at).await {
             Some(cached) if named => cached,
             _ if at < compacted => return Err(RequestError::from(RevisionError::Compacted).into()),
             _ => {
@@ -179,7 +179,7 @@ impl Call {
                 let hashing = move |_: &dyn Fn() -> bool| Some(etcd_hash(&view, at));
                 let hash = self
                     .service
-                    .keys()
+                    .keys
                     .scan_with_memory(&self.permit, bytes, Instant::now() + HASH_TIMEOUT, hashing)
                     .await?;
                 (hash.map_err(RequestError::from)?, compacted)
@@ -199,10 +199,10 @@ impl Call {
         let replica = self.service.handle()?.clone();
         // After `Unavailable`, etcdctl would try this member again without end.
         self.service.oversight.check_fit().map_err(|error| Status::failed_precondition(error.detail))?;
-        let has_lost_quorum = self.permit.waits_for_leader && self.service.health().has_lost_quorum().await;
+        let has_lost_quorum = self.permit.waits_for_leader && self.service.health.has_lost_quorum().await;
         let consistency = if !has_lost_quorum {
             Consistency::Linearizable
-        } else if self.service.maintenance().sends_local_snapshot() {
+        } else if self.service.maintenance.sends_local_snapshot() {
             // etcd sends a member's own state, and its users count on that to rescue a cluster.
             tracing::warn!("sending a backup without a quorum: it may lack acknowledged writes");
             Consistency::Stale
@@ -211,11 +211,11 @@ impl Call {
         };
         let backup = self
             .service
-            .maintenance()
+            .maintenance
             .snapshot(&self.permit, write_etcd_snapshot, consistency, self.deadline())
             .await
-            .map_err(|error| match error.failure {
-                RequestFailure::Source => refuse_stale_backup(&error.detail),
+            .map_err(|error| match error.code {
+                ErrorCode::Source => refuse_stale_backup(&error.detail),
                 _ => error.into(),
             })?;
         let (header, version) = (self.header(backup.revision)?, self.service.settings.etcd_version.clone());
@@ -244,7 +244,7 @@ impl Call {
         }
         if to != status.node_id {
             let transfer = AdminRequest::Transfer { to: Some(to) };
-            self.service.members().change_cluster(transfer, Instant::now() + TRANSFER_TIMEOUT).await?;
+            self.service.members.change_cluster(transfer, Instant::now() + TRANSFER_TIMEOUT).await?;
         }
         Ok(MoveLeaderResponse { header: None })
     }

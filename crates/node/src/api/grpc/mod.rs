@@ -32,6 +32,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::Response;
+use kuberaft_types::types::Revision;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use tokio::time::Instant;
 use tonic::Status;
@@ -44,7 +45,6 @@ use super::request::call::{Call, CallTerms};
 use crate::etcd::DESCRIPTORS;
 use crate::etcd::etcdserverpb::ResponseHeader;
 use crate::service::RequestError;
-use crate::types::Revision;
 
 /// What gRPC puts in front of a message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;

@@ -17,7 +17,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Call {
     fn health(&self) -> HealthCheckResponse {
-        let is_ready = self.service.health().reasons_now().is_empty();
+        let is_ready = self.service.health.reasons_now().is_empty();
         let status = if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing };
         HealthCheckResponse { status: status.into() }
     }

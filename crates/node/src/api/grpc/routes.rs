@@ -71,14 +71,14 @@ impl Call {
         if request_bytes <= QUEUED_FREE_BYTES {
             return Ok(Share::default());
         }
-        Ok(self.service.watches().charge_wait(self.permit.holder(), 2 * request_bytes)?)
+        Ok(self.service.watches.charge_wait(self.permit.holder(), 2 * request_bytes)?)
     }
 }
 
 impl GrpcRoutes {
     pub(in crate::api) fn new(service: Arc<Service>) -> Self {
         service
-            .maintenance()
+            .maintenance
             .hash_compactions_with(|view, at| kuberaft_backup::internal::etcd_compaction_hash(view, at).ok());
         let (described, metrics) = (super::descriptors(), Arc::new(service.metrics.clone()));
         let route = |method: &'static Method| {
@@ -139,7 +139,7 @@ impl GrpcRoutes {
                     }
                     body = count_requests(&self.service.metrics, begun.counted.as_ref(), body);
                 }
-                let line = self.service.audit().begin_route(&call.permit, operation.need);
+                let line = self.service.audit.begin_route(&call.permit, operation.need);
                 let result = self.handle(begun.method, call, body).await;
                 if let Some(line) = line {
                     line.end_route(result.as_ref().err().map(Status::message));

@@ -14,6 +14,8 @@ use futures_util::future::Either;
 use futures_util::{Stream, StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use kuberaft_core::kv::Row;
+use kuberaft_runtime::internal::time_slice::in_background;
 use prost::Message;
 use smallvec::SmallVec;
 use tokio::sync::mpsc;
@@ -24,10 +26,8 @@ use tonic::Status;
 use super::Call;
 use super::bulky::{Bulky, INLINE_ROWS_MAX};
 use super::late::{KeptRows, LateMessage, PIECE_BYTES};
-use crate::kv::Row;
 use crate::ledger::Resource;
 use crate::service::{ErrorCode, Hold, Permit, RequestError, Service, Share};
-use crate::time_slice::in_background;
 
 /// How long a watcher may take nothing while others wait for its memory. It is less than the time that they wait.
 const WATCH_PATIENCE: Duration = Duration::from_secs(2);
@@ -79,9 +79,8 @@ impl Call {
         let assemble = Bulky::new(assemble, rows);
         let bytes = rows * size_of::<Row>();
         // The share also bounds how many threads do this.
-        let share =
-            self.service.charges().response_share(self.permit.holder(), bytes, bytes, deadline).await?;
-        let payer = self.service.meters().payer(&self.permit);
+        let share = self.service.charges.response_share(self.permit.holder(), bytes, bytes, deadline).await?;
+        let payer = self.service.meters.payer(&self.permit);
         let assemble = assemble.into_inner();
         let assembled = spawn_blocking(move || (payer.measure(|| in_background(assemble)), share)).await;
         assembled.map_err(|error| Status::internal(error.to_string()))?.0
@@ -105,7 +104,7 @@ impl Call {
     ) -> Result<impl Stream<Item = BodyFrame> + Send + use<>, RequestError> {
         let permit = &self.permit;
         if message.size_bytes() <= super::SMALL_BYTES && message.window_bytes() > 0 {
-            self.service.keys().load_values(permit, message.window(), deadline).await?;
+            self.service.keys.load_values(permit, message.window(), deadline).await?;
         }
         // Values from the disk share no memory with the store, so only a few are free.
         if message.size_bytes() <= delivery.free_bytes() && message.take_all_cached() {
@@ -121,16 +120,16 @@ impl Call {
         let bytes = message.window_bytes() + message.own_bytes() + message.size_bytes().min(2 * PIECE_BYTES);
         let share = self
             .service
-            .charges()
+            .charges
             .response_share(permit.holder(), bytes, message.own_bytes(), deadline)
             .await?;
         // Until the first frame, a failure can still have a status.
-        self.service.keys().load_values(permit, message.window(), deadline).await?;
+        self.service.keys.load_values(permit, message.window(), deadline).await?;
         let (frames_in, mut frames) = mpsc::channel(1);
         // A body is not polled while its client does not read, so only a task can release the rows then.
         let feeding =
             feed(Arc::clone(&self.service), permit.clone(), (message, hold, delivery), share, frames_in);
-        tokio::spawn(self.service.meters().payer(permit).run(feeding));
+        tokio::spawn(self.service.meters.payer(permit).run(feeding));
         Ok(Either::Right(stream::poll_fn(move |cx| frames.poll_recv(cx))))
     }
 }
@@ -163,7 +162,7 @@ async fn send_all(
                     piece = next;
                     if piece.is_empty() {
                         let deadline = service.time(Instant::now(), None).deadline();
-                        service.keys().load_values(permit, message.window(), deadline).await?;
+                        service.keys.load_values(permit, message.window(), deadline).await?;
                     }
                 }
                 // Otherwise the client has left, or the connection has all of it.

@@ -1,13 +1,13 @@
 //! Errors, in etcd's codes and words. Clients recognize them by their text (`api/v3rpc/rpctypes/error.go` in etcd), and
 //! continue a stream only after `Unavailable`.
 
+use kuberaft_core::kv::access::AccessError;
+use kuberaft_core::membership::AdminReason;
+use kuberaft_runtime::internal::driver::WriteOutcome;
 use kuberaft_types::internal::shown_message;
 use tonic::{Code, Status};
 
-use crate::driver::WriteOutcome;
-use crate::kv::access::AccessError;
-use crate::membership::AdminReason;
-use crate::service::{ErrorCode, QueueError, RequestError, RequestFailure};
+use crate::service::{ErrorCode, QueueError, RequestError};
 
 /// The key of a request is empty.
 pub(super) const EMPTY_KEY: (Code, &str) = (Code::InvalidArgument, "key is not provided");
@@ -61,7 +61,7 @@ const DETAIL_BYTES_MAX: usize = 2 << 10;
 pub(super) fn status(error: &RequestError) -> Status {
     let mut status = in_etcds_words(error);
     if matches!(status.code(), Code::ResourceExhausted | Code::PermissionDenied)
-        || error.failure == RequestFailure::WriteTurnedAway
+        || error.code == ErrorCode::WriteTurnedAway
     {
         let mut detail = String::new();
         for character in error.detail.chars() {
@@ -90,23 +90,20 @@ pub(super) fn after_write(failure: Status) -> Status {
 }
 
 fn in_etcds_words(error: &RequestError) -> Status {
-    let code = match error.failure {
-        RequestFailure::Denied(refusal) => return access(refusal, &error.detail),
-        RequestFailure::Failed(code) => code,
+    let is_unknown = error.outcome == WriteOutcome::Unknown;
+    refuse(match error.code {
+        ErrorCode::Denied(refusal) => return access(refusal, &error.detail),
         // etcd's Go client repeats a write at another member only after this exact text (`isSafeRetryMutableRPC`).
-        RequestFailure::WriteTurnedAway => return Status::unavailable("there is no connection available"),
+        ErrorCode::WriteTurnedAway => return Status::unavailable("there is no connection available"),
         // After this code, etcd's clients repeat a read, and resume a watch, at another member.
-        RequestFailure::Unfit
-        | RequestFailure::Unreadable
-        | RequestFailure::Source
-        | RequestFailure::ReadsGone
-        | RequestFailure::Forgotten
-        | RequestFailure::Forwarded => {
+        ErrorCode::Unfit
+        | ErrorCode::Unreadable
+        | ErrorCode::Source
+        | ErrorCode::ReadsGone
+        | ErrorCode::Forgotten
+        | ErrorCode::Forwarded => {
             return Status::unavailable(error.detail.clone());
         }
-    };
-    let is_unknown = error.outcome == WriteOutcome::Unknown;
-    refuse(match code {
         ErrorCode::EmptyKey => EMPTY_KEY,
         ErrorCode::KeyNotFound => KEY_NOT_FOUND,
         ErrorCode::DuplicateKey => (Code::InvalidArgument, "duplicate key given in txn request"),

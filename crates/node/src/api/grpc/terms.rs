@@ -16,7 +16,7 @@ use super::status::{NO_LEADER_YET, STOPPED, refuse};
 use super::{CallTerms, GrpcResult, sending};
 use crate::api::request::leader::check_leader;
 use crate::api::request::operation::RequestKind;
-use crate::service::{ErrorCode, Service};
+use crate::service::Service;
 
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
@@ -28,10 +28,13 @@ impl CallTerms {
         headers: &HeaderMap,
         started: Instant,
     ) -> Result<Self, Status> {
-        let requires_leader = check_leader(service, headers, kind).map_err(|error| match error.code() {
+        let requires_leader = check_leader(service, headers, kind).map_err(|error| match error.code {
             // etcd's clients give up a stream for good on the exact text "no leader". An etcd never sends it while it
             // starts or stops, because it does not listen then.
-            ErrorCode::NoLeader if kind == RequestKind::Stream && !service.health().is_established() => {
+            code if code.needs_other_member()
+                && kind == RequestKind::Stream
+                && !service.health.is_established() =>
+            {
                 refuse(NO_LEADER_YET)
             }
             _ => error.into(),
@@ -62,8 +65,8 @@ impl CallTerms {
             tokio::select! {
                 biased;
                 () = deadline => deadline_exceeded(),
-                () = service.local().stopping(), if is_open_ended => refuse(STOPPED),
-                error = service.health().leader_lost(), if is_open_ended && self.requires_leader => error.into(),
+                () = service.local.stopping(), if is_open_ended => refuse(STOPPED),
+                error = service.health.leader_lost(), if is_open_ended && self.requires_leader => error.into(),
             }
         })
     }

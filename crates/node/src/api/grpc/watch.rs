@@ -10,6 +10,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
+use kuberaft_core::kv::{Delivery, Keys, RevisionError, RowChange, WatcherId};
+use kuberaft_types::types::Revision;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::codec::BufferSettings;
 use tonic::{Code, Status, Streaming};
@@ -22,9 +24,7 @@ use super::{Call, GrpcResult, GrpcRoutes, STREAMED_BYTES_MAX, keys, sending};
 use crate::etcd::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::kv::{Delivery, Keys, RevisionError, RowChange, WatcherId};
 use crate::service::{ErrorCode, RequestError, WatchStream};
-use crate::types::Revision;
 
 /// Id of a watcher that was refused, and of an answer that is about all watchers of the stream.
 const NO_WATCHER: i64 = -1;
@@ -38,10 +38,10 @@ const LIMIT_PAUSE: Duration = Duration::from_millis(20);
 impl Call {
     /// Begins a call. As with `KV`, the gRPC library does not encode the responses: one revision can be very large.
     pub(super) fn watch(&self, body: Body) -> GrpcResult {
-        let stream = match self.service.watches().stream(self.permit.clone()) {
+        let stream = match self.service.watches.stream(self.permit.clone()) {
             Ok(stream) => stream,
             // etcd's Go client ends a watch for good on the text "no leader". It tries again after any other text.
-            Err(error) if error.code() == ErrorCode::NoLeader => {
+            Err(error) if error.code.needs_other_member() => {
                 return Err(GrpcRoutes::refuse(
                     body,
                     Status::unavailable("this node does not serve watches yet"),
@@ -212,7 +212,7 @@ impl WatchCall {
     /// have been compacted long ago.
     fn prepare_resumption(&mut self) -> Result<(), Status> {
         // The revisions of a node in the wrong cluster say nothing about the one where the client resumes.
-        if self.api.service.local().check_place().is_err() {
+        if self.api.service.local.check_place().is_err() {
             return Ok(());
         }
         let (revision, synced) = self.stream.synced();
@@ -260,9 +260,9 @@ impl WatchCall {
             RequestUnion::CreateRequest(request) => {
                 let keys = watched_keys(&request);
                 let checked =
-                    self.api.service.watches().check(&self.api.permit, &keys, self.api.deadline()).await;
+                    self.api.service.watches.check(&self.api.permit, &keys, self.api.deadline()).await;
                 if checked.is_ok() && request.start_revision == 0 {
-                    self.api.service.watches().prepare_from_now(self.api.deadline()).await;
+                    self.api.service.watches.prepare_from_now(self.api.deadline()).await;
                 }
                 let now = self.stream.revision();
                 let begun = match checked {
@@ -270,7 +270,7 @@ impl WatchCall {
                     _ => self.begin(&request, keys, now),
                 };
                 let has_failed = !matches!(begun, Ok((_, Some(_))));
-                self.api.service.meters().count_messages(&self.api.permit, 1, has_failed);
+                self.api.service.meters.count_messages(&self.api.permit, 1, has_failed);
                 let response = WatchResponse { created: true, ..self.response(NO_WATCHER, now)? };
                 match begun {
                     Ok((watch_id, id)) => {
@@ -311,7 +311,7 @@ impl WatchCall {
         keys: Keys,
         now: Revision,
     ) -> Result<(i64, Option<WatcherId>), String> {
-        let reason = |error: RequestError| match error.code() {
+        let reason = |error: RequestError| match error.code {
             // etcd has no limit of watchers, so no client expects an exact text.
             ErrorCode::Overloaded => format!("{}: {error}", status(&error).message()),
             _ => status(&error).message().to_owned(),
@@ -332,8 +332,8 @@ impl WatchCall {
         }
         let audited = self.api.service.audit_log().is_on().then(|| Box::new(keys.clone()));
         let begun = match self.stream.add_watcher(keys, Some(from)) {
-            Err(error) if error.code() != ErrorCode::Compacted => {
-                self.is_at_limit = error.code() == ErrorCode::Overloaded;
+            Err(error) if error.code != ErrorCode::Compacted => {
+                self.is_at_limit = error.code == ErrorCode::Overloaded;
                 return Err(reason(error));
             }
             begun => begun.ok(),
@@ -392,7 +392,7 @@ impl WatchCall {
         if !error.is_denial() {
             return self.end_compacted(watch_id, next);
         }
-        self.api.service.audit().note_cancelled(&self.api.permit, keys.as_deref(), error);
+        self.api.service.audit.note_cancelled(&self.api.permit, keys.as_deref(), error);
         let cancel_reason = refusal_reason(error)?;
         self.send(&WatchResponse { canceled: true, cancel_reason, ..self.response(watch_id, next.prev())? });
         Ok(())
@@ -475,7 +475,7 @@ fn watched_keys(request: &WatchCreateRequest) -> Keys {
 /// A refusal as Go prints a status, which is what clients look for. If the check itself failed, the stream ends, and its
 /// client resumes.
 fn refusal_reason(error: &RequestError) -> Result<String, Status> {
-    if !matches!(error.code(), ErrorCode::Forbidden | ErrorCode::Unauthenticated) {
+    if !matches!(error.code.general(), ErrorCode::Forbidden | ErrorCode::Unauthenticated) {
         return Err(Status::unavailable(format!("the watch cannot be authorized now: {error}")));
     }
     let status = status(error);

@@ -4,6 +4,14 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 use bytes::Bytes;
+use kuberaft_client::client::internal::X_TOKEN;
+use kuberaft_client::client::wire::{
+    AccessChangeReport, AccessRequest, AuthReport, CheckReport, CheckRequest, LoginReport, LoginRequest,
+    QuotaEntry, QuotaLimits, RoleEntry, UserEntry,
+};
+use kuberaft_core::kv::access::{AccessChange, Principal, Right, Rights, TenantUsage};
+use kuberaft_core::kv::internal::{role_named, user_named};
+use kuberaft_types::types::Password;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::Instant;
@@ -14,16 +22,8 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
-use crate::client::internal::X_TOKEN;
-use crate::client::wire::{
-    AccessChangeReport, AccessRequest, AuthReport, CheckReport, CheckRequest, LoginReport, LoginRequest,
-    QuotaEntry, QuotaLimits, RoleEntry, UserEntry,
-};
 use crate::credentials::Login;
-use crate::kv::access::{AccessChange, Principal, Right, Rights, TenantUsage};
-use crate::kv::internal::{role_named, user_named};
 use crate::service::Service;
-use crate::types::Password;
 
 /// Longest body but that of a declaration: some names and keys.
 const BODY_BYTES_MAX: usize = 16 << 10;
@@ -42,13 +42,13 @@ async fn body<T: DeserializeOwned>(call: &Call, request: Request) -> Result<(T, 
 /// `GET /v1/auth`. A caller without credentials learns whether it needs some.
 pub(super) async fn whoami(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let view = call.service.access().latest(deadline).await?;
+    let view = call.service.access.latest(deadline).await?;
     let access = view.access();
     let mut report = AuthReport::default();
     (report.enabled, report.auth_revision) = (access.is_enabled(), access.revision());
     (report.method, report.root) =
         (call.permit.method().as_str().into(), *call.permit.principal() == Principal::Member);
-    if let Some((leases, outcomes)) = call.service.proposals().holdings_of(&call.permit) {
+    if let Some((leases, outcomes)) = call.service.proposals.holdings_of(&call.permit) {
         let usage = report.usage.get_or_insert_default();
         (usage.leases, usage.max_leases) = (leases.held, leases.limit);
         (usage.outcome_bytes, usage.max_outcome_bytes) = (outcomes.held, outcomes.limit);
@@ -69,14 +69,14 @@ pub(super) async fn whoami(call: &Call, request: Request) -> HttpResult {
 pub(super) async fn login(call: &Call, request: Request) -> HttpResult {
     let (LoginRequest { name, password }, deadline) = body(call, request).await?;
     Ok(json(&LoginReport {
-        token: call.service.access().login(&call.permit, &name, &password, deadline).await?,
+        token: call.service.access.login(&call.permit, &name, &password, deadline).await?,
     }))
 }
 
 /// `POST /v1/auth/logout`.
 pub(super) async fn logout(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    call.service.access().log_out(&call.permit, token_in(request.headers()), deadline).await?;
+    call.service.access.log_out(&call.permit, token_in(request.headers()), deadline).await?;
     Ok(json(&json!({})))
 }
 
@@ -91,7 +91,7 @@ pub(super) async fn check(call: &Call, request: Request) -> HttpResult {
     };
     let allowed = call
         .service
-        .users()
+        .users
         .would_allow(&call.permit, user.as_deref(), (rights, &asked.keys), deadline)
         .await?;
     Ok(json(&CheckReport { allowed }))
@@ -100,7 +100,7 @@ pub(super) async fn check(call: &Call, request: Request) -> HttpResult {
 /// `GET /v1/auth/users`.
 pub(super) async fn users(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.users().visible(&call.permit, deadline).await?;
+    let visible = call.service.users.visible(&call.permit, deadline).await?;
     let users = visible.users().map(|(name, user)| {
         let mut entry = UserEntry::default();
         (entry.name, entry.roles) = (name.clone(), user.roles().iter().cloned().collect());
@@ -113,7 +113,7 @@ pub(super) async fn users(call: &Call, request: Request) -> HttpResult {
 /// `GET /v1/auth/roles`.
 pub(super) async fn roles(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.users().visible(&call.permit, deadline).await?;
+    let visible = call.service.users.visible(&call.permit, deadline).await?;
     let roles = visible.roles().map(|(name, role)| {
         let mut entry = RoleEntry::default();
         (entry.name, entry.declared) = (name.clone(), role.is_declared());
@@ -126,7 +126,7 @@ pub(super) async fn roles(call: &Call, request: Request) -> HttpResult {
 /// `GET /v1/auth/quotas`.
 pub(super) async fn quotas(call: &Call, request: Request) -> HttpResult {
     let deadline = deadline(call, &request)?;
-    let visible = call.service.users().visible(&call.permit, deadline).await?;
+    let visible = call.service.users.visible(&call.permit, deadline).await?;
     let quotas = visible.quotas().map(|TenantUsage { name, quota, bytes, keys }| {
         let mut entry = QuotaEntry::default();
         entry.quota = QuotaLimits::new(name, &quota.prefix, quota.bytes_max, quota.keys_max);
@@ -166,7 +166,7 @@ pub(super) async fn change(call: &Call, request: Request) -> HttpResult {
         AccessRequest::DeleteQuota { name } => AccessChange::DeleteQuota(name),
         _ => return Err(Problem::bad_request("this node does not support the requested change")),
     };
-    call.service.users().change(&call.permit, change, deadline).await?;
+    call.service.users.change(&call.permit, change, deadline).await?;
     Ok(json(&AccessChangeReport::default()))
 }
 
@@ -174,7 +174,7 @@ async fn hash(service: &Service, password: &Password, deadline: Instant) -> Resu
     if password.expose().is_empty() {
         return Err(Problem::bad_request("the password is empty"));
     }
-    Ok(service.users().hash_password(password, deadline).await?)
+    Ok(service.users.hash_password(password, deadline).await?)
 }
 
 /// `PUT /v1/auth/declared`. It takes as long as its passwords take to hash.
@@ -184,14 +184,14 @@ pub(super) async fn declare(call: &Call, request: Request) -> HttpResult {
     let desired = desired_access(&parse(&received.bytes)?).map_err(Problem::bad_request)?;
     drop(received);
     let mut report = AccessChangeReport::default();
-    report.changes = call.service.users().declare(&call.permit, &desired, is_dry_run).await?;
+    report.changes = call.service.users.declare(&call.permit, &desired, is_dry_run).await?;
     Ok(json(&report))
 }
 
 /// Returns the login of a request's token, if its client has asked for a successor and one is due.
 pub(super) fn ageing_token(call: &Call, headers: &HeaderMap) -> Option<Login> {
     headers.get(X_TOKEN)?;
-    call.service.access().ageing_login(&call.permit, token_in(headers)?)
+    call.service.access.ageing_login(&call.permit, token_in(headers)?)
 }
 
 /// As in etcd, a token may come without the name of a scheme.
@@ -201,7 +201,7 @@ fn token_in(headers: &HeaderMap) -> Option<&str> {
 
 /// The response stands if no token can be issued, and the next request asks again.
 pub(super) async fn add_successor(call: &Call, login: Login, response: &mut Response<Body>) {
-    let issued = call.service.access().issue_successor(&login, call.time(None).deadline()).await;
+    let issued = call.service.access.issue_successor(&login, call.time(None).deadline()).await;
     if let Some(mut token) = issued.and_then(|token| HeaderValue::try_from(token).ok()) {
         token.set_sensitive(true);
         response.headers_mut().insert(X_TOKEN, token);

@@ -13,7 +13,10 @@ use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, SelectAll, StreamExt};
+use kuberaft_core::membership::internal::{MemberSilence, SilenceCause};
+use kuberaft_runtime::internal::driver::unix_ms;
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::NodeId;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, Interval, interval, sleep, timeout};
 
@@ -23,10 +26,7 @@ use super::query::Parameters;
 use super::reports::{own_reports, status_now};
 use super::{Call, HttpResult};
 use crate::api::request::caller::credentials;
-use crate::driver::unix_ms;
-use crate::membership::internal::{MemberSilence, SilenceCause};
 use crate::service::{HeardReports, Service};
-use crate::types::NodeId;
 
 /// A member that says nothing for so long is silent: its status comes four times a second.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -38,13 +38,13 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn cluster(call: &Call, request: Request, has_keys: bool) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let caller = credentials(request.headers(), request.extensions().get()).caller;
-    let may_administer = has_keys && call.service.access().may_administer(&call.permit, caller);
+    let may_administer = has_keys && call.service.access.may_administer(&call.permit, caller);
     let asked = Instant::now();
     let own = async {
         (call.service.node_id(), call.service.node.name.clone(), Ok(status_now(&call.service)), asked)
     };
-    let others = join_all(call.service.members().others().into_iter().map(|(id, name)| async move {
-        let told = match call.service.members().listen_to(id) {
+    let others = join_all(call.service.members.others().into_iter().map(|(id, name)| async move {
+        let told = match call.service.members.listen_to(id) {
             Ok(mut reports) => next_of(&mut reports).await,
             Err(error) => Err(MemberSilence::unexplained(error.detail)),
         };
@@ -73,7 +73,7 @@ pub(super) fn events(call: &Call, request: &Request) -> HttpResult {
     let reports = ClusterReports::new(Arc::clone(&call.service));
     let next = |mut reports: ClusterReports| async move { Some((reports.next().await, reports)) };
     let events =
-        call.service.local().limit_event_stream(call.permit.holder(), stream::unfold(reports, next))?;
+        call.service.local.limit_event_stream(call.permit.holder(), stream::unfold(reports, next))?;
     let events = events.map(|report| Ok::<_, Infallible>(Event::default().data(report)));
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }
@@ -135,7 +135,7 @@ impl ClusterReports {
 
     /// Listens to new members. The streams of those that are none any more end by themselves.
     fn follow_members(&mut self) {
-        let others = self.service.members().others();
+        let others = self.service.members.others();
         self.followed.retain(|id| others.iter().any(|(other, _)| other == id));
         for (id, name) in others {
             if self.followed.insert(id) {
@@ -163,12 +163,12 @@ impl HeardMember {
         if std::mem::take(&mut self.is_silent) {
             sleep(Backoff::OUTAGE.first()).await;
         }
-        if !self.service.members().others().iter().any(|(id, _)| *id == self.id) {
+        if !self.service.members.others().iter().any(|(id, _)| *id == self.id) {
             return None;
         }
         let reports = match &mut self.reports {
             Some(reports) => reports,
-            None => self.reports.insert(self.service.members().listen_to(self.id).ok()?),
+            None => self.reports.insert(self.service.members.listen_to(self.id).ok()?),
         };
         let told = next_of(reports).await;
         let report = told.and_then(|told| parsed(&told).ok_or_else(|| MemberSilence::unexplained(NO_REPORT)));

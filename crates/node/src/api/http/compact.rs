@@ -1,13 +1,13 @@
 //! `POST /v1/compact`.
 
 use axum::extract::Request;
+use kuberaft_client::client::wire::{CompactReport, CompactRequest};
+use kuberaft_core::kv::Action;
 
 use super::json::{json, parse, read_json};
 use super::query::Parameters;
 use super::{Call, HttpResult};
 use crate::api::request::body::ReceivedBody;
-use crate::client::wire::{CompactReport, CompactRequest};
-use crate::kv::Action;
 
 /// Longest body: one number.
 const BODY_BYTES_MAX: usize = 1 << 10;
@@ -18,6 +18,6 @@ pub(super) async fn compact(call: &Call, request: Request) -> HttpResult {
     let time = call.time(parameters.timeout);
     let ReceivedBody { bytes, deadline, .. } = read_json(call, request, BODY_BYTES_MAX, time).await?;
     let CompactRequest { revision } = parse(&bytes)?;
-    call.service.keys().write(&call.permit, Action::Compact(revision).into(), deadline).await?;
+    call.service.keys.write(&call.permit, Action::Compact(revision).into(), deadline).await?;
     Ok(json(&CompactReport { compact_revision: revision }))
 }

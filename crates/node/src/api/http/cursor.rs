@@ -7,11 +7,11 @@
 //! another member, so all use that form while such a member may be among them.
 
 use crc32c::crc32c_append;
+use kuberaft_types::types::FeatureLevel;
 
 use super::Problem;
 use super::problem::ProblemKinds;
 use crate::service::Service;
-use crate::types::FeatureLevel;
 
 const CHECKSUM_LEVEL: FeatureLevel = FeatureLevel(12);
 /// It needs no escape in a URL, and occurs in no position.

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_types::internal::shown_name;
-
-use crate::client::wire::{
+use kuberaft_client::client::wire::{
     AccessDeclaration, AccessKind, PermissionEntry, QuotaLimits, Text, UserDeclaration,
 };
-use crate::input;
-use crate::kv::Keys;
-use crate::kv::access::{Declaration, DeclaredUser, Permission, ROOT, Rights, TenantQuota};
+use kuberaft_client::input;
+use kuberaft_core::kv::Keys;
+use kuberaft_core::kv::access::{Declaration, DeclaredUser, Permission, ROOT, Rights, TenantQuota};
+use kuberaft_types::internal::shown_name;
+use kuberaft_types::types::Password;
+
 use crate::service::DesiredAccess;
-use crate::types::Password;
 
 pub(super) fn permission(entry: &PermissionEntry) -> Result<Permission, String> {
     let keys = match (entry.key.clone(), &entry.prefix, entry.from.clone(), entry.to.clone()) {

@@ -1,13 +1,13 @@
 //! `GET /v1/top`, `/v1/sizes` and `/v1/changes`: what makes the load, what takes the room, and what was changed.
 
 use axum::extract::Request;
+use kuberaft_client::client::internal::ChangesFrom;
 
 use super::cursor::ListingId;
 use super::json::json_held;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
-use crate::client::internal::ChangesFrom;
 use crate::service::ChangeQuery;
 use crate::traffic::LEADERS;
 
@@ -22,12 +22,8 @@ fn limit(parameters: &Parameters, most: usize) -> Result<usize, Problem> {
 pub(super) async fn top(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["limit", "timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
-    json_held(
-        call,
-        &call.service.top().cluster_traffic(limit(&parameters, LEADERS)?, deadline).await,
-        deadline,
-    )
-    .await
+    json_held(call, &call.service.top.cluster_traffic(limit(&parameters, LEADERS)?, deadline).await, deadline)
+        .await
 }
 
 pub(super) async fn sizes(call: &Call, request: Request) -> HttpResult {
@@ -37,7 +33,7 @@ pub(super) async fn sizes(call: &Call, request: Request) -> HttpResult {
     let prefix = parameters.prefix.unwrap_or_default();
     json_held(
         call,
-        &call.service.keys().sizes(&call.permit, prefix, limit, parameters.is_history, deadline).await?,
+        &call.service.keys.sizes(&call.permit, prefix, limit, parameters.is_history, deadline).await?,
         deadline,
     )
     .await
@@ -60,7 +56,7 @@ pub(super) async fn changes(call: &Call, request: Request) -> HttpResult {
         _ => return Err(Problem::bad_request("`since`, `last` and `cursor` are mutually exclusive")),
     };
     let query = ChangeQuery { prefix, only_deletes, from };
-    let mut page = call.service.keys().changes(&call.permit, query, deadline).await?;
+    let mut page = call.service.keys.changes(&call.permit, query, deadline).await?;
     page.cursor = page.cursor.map(|position| listing.cursor(&call.service, position));
     json_held(call, &page, deadline).await
 }

@@ -1,14 +1,14 @@
 //! `GET /v1/elections`: the record of elections, which `/metrics` shows too.
 
 use axum::extract::Request;
+use kuberaft_client::client::internal::{ElectionEntry, ElectionsReport};
 use kuberaft_core::internal::MemberState;
+use kuberaft_runtime::internal::driver::internal::ElectionCause;
+use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus};
 
 use super::HttpResult;
 use super::json::json;
 use super::query::Parameters;
-use crate::client::internal::{ElectionEntry, ElectionsReport};
-use crate::driver::internal::ElectionCause;
-use crate::driver::{Handle, ReplicaStatus};
 use crate::service::Service;
 
 pub(super) fn list(service: &Service, request: &Request) -> HttpResult {

@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 
-use crate::driver::ReplicaStatus;
-use crate::metrics::Metrics;
-use crate::metrics::internal::Scrape;
+use kuberaft_client::metrics::Metrics;
+use kuberaft_client::metrics::internal::Scrape;
+use kuberaft_runtime::internal::driver::ReplicaStatus;
+
 use crate::service::Service;
 
 /// A metric, etcd's name for it, and etcd's name for the label `peer`.

@@ -12,11 +12,11 @@ use axum::http::{HeaderMap, HeaderName};
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::StreamExt;
+use kuberaft_runtime::internal::driver::{NextEvent, Observed};
 
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
-use crate::driver::{NextEvent, Observed};
 
 /// A comment is sent after this much silence, so that proxies keep the connection and a client that is gone is
 /// noticed.
@@ -27,7 +27,7 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(super) fn events(call: &Call, request: &Request) -> HttpResult {
     Parameters::parse(request.uri().query(), &[])?;
     let after = last_event_id(request.headers())?;
-    let events = call.service.maintenance().follow_events(call.permit.holder(), after)?.map(|next| {
+    let events = call.service.maintenance.follow_events(call.permit.holder(), after)?.map(|next| {
         Ok::<_, Infallible>(match next {
             NextEvent::Event(observed) => event(&observed),
             NextEvent::Missed(count) => Event::default().event("missed").data(count.to_string()),

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use axum::http::{HeaderValue, header};
 use axum::response::IntoResponse;
+use kuberaft_client::client::internal::ElectionsReport;
+use kuberaft_client::metrics::internal::{ClusterMetrics, Scrape};
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus, RoleName, unix_ms};
 use kuberaft_types::internal::HealthReport;
 
 use super::problem::ProblemKinds;
 use super::{Call, HttpResult, Problem, elections, etcd_metrics};
-use crate::client::internal::ElectionsReport;
-use crate::driver::internal::InternalHandle;
-use crate::driver::{Handle, ReplicaStatus, RoleName, unix_ms};
-use crate::metrics::internal::{ClusterMetrics, Scrape};
 use crate::service::Service;
 
 // Each list has beginnings of names.
@@ -65,7 +65,7 @@ pub(super) fn metrics(call: &Call, is_client_port: bool) -> HttpResult {
     let state = call.service.oversight.state();
     let status = call.service.handle().ok().map(Handle::status);
     let status = status.as_ref();
-    let health = call.service.health().report(status);
+    let health = call.service.health.report(status);
     let mut scrape = Scrape::of(&call.service.metrics);
     withheld.extend(show_one_moment(&mut scrape, status, &health));
     let cluster = of_cluster(&call.service, &health);
@@ -79,7 +79,7 @@ pub(super) fn metrics(call: &Call, is_client_port: bool) -> HttpResult {
     }
     text.extend(call.service.ledger.render_metrics().into_bytes());
     text.extend(etcd_metrics::render(&call.service, scrape, status).map_err(Problem::internal)?);
-    if is_client_port && !call.service.access().may_see_tenants(&call.permit) {
+    if is_client_port && !call.service.access.may_see_tenants(&call.permit) {
         withheld.extend(OF_TENANTS);
     }
     // All ports share one registry. A label's line breaks are escaped, so each series is one line.
@@ -96,8 +96,8 @@ fn unknown(service: &Service) -> Vec<&'static str> {
     let has_run = metrics.raft_election_timeout_seconds.get() > 0.0;
     let groups: [(bool, &[&str]); 6] = [
         (has_run, OF_REPLICA),
-        (service.local().check_state().is_ok(), OF_STATE),
-        (service.local().has_caught_up(), OF_PROGRESS),
+        (service.local.check_state().is_ok(), OF_STATE),
+        (service.local.has_caught_up(), OF_PROGRESS),
         (metrics.storage_bytes.get() > 0, &["kuberaft_storage_bytes"]),
         (metrics.kv_quota_bytes.get() > 0, &["kuberaft_kv_quota_bytes"]),
         (metrics.kv_memory_quota_bytes.get() > 0, &["kuberaft_kv_memory_quota_bytes"]),
@@ -171,8 +171,8 @@ fn of_cluster(service: &Service, health: &HealthReport) -> ClusterMetrics {
             .with_label_values::<&str>(&[])
             .set(i64::try_from(replica.damaged_values()).unwrap_or(i64::MAX));
     }
-    if service.local().has_caught_up()
-        && let (Some(status), Some(rollback)) = service.members().status_and_rollback()
+    if service.local.has_caught_up()
+        && let (Some(status), Some(rollback)) = service.members.status_and_rollback()
     {
         let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         metrics.feature_level.with_label_values(NO_LABELS).set(gauge(status.configuration.feature_level.0));

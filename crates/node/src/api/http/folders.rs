@@ -4,6 +4,9 @@ use axum::extract::Request;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use kuberaft_client::client::wire::{KeyEntry, Text};
+use kuberaft_core::kv::Row;
+use kuberaft_types::types::Revision;
 use serde::Serialize;
 
 use super::cursor::ListingId;
@@ -12,10 +15,7 @@ use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::txn::entry;
 use super::{Call, HttpResult, Problem};
-use crate::client::wire::{KeyEntry, Text};
-use crate::kv::Row;
 use crate::service::FolderUsage;
-use crate::types::Revision;
 
 /// Folders and keys on a page, by default and at most.
 const PAGE_ENTRIES: u64 = 100;
@@ -61,7 +61,7 @@ pub(super) async fn folders(call: &Call, request: Request) -> HttpResult {
     let depth = usize::try_from(depth).unwrap_or(usize::MAX);
     let page = call
         .service
-        .keys()
+        .keys
         .folders(&call.permit, (prefix, from), (depth, limit), parameters.consistency, deadline)
         .await?;
     let folder = |FolderUsage { prefix, count, bytes }| FolderEntry { prefix: Text(prefix), count, bytes };

@@ -3,12 +3,12 @@
 use std::sync::{OnceLock, PoisonError};
 use std::time::Duration;
 
+use kuberaft_runtime::internal::driver::MemoryReplica;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
-use super::serve::MemoryPort;
-use crate::driver::MemoryReplica;
+use crate::api::connection::serve::MemoryPort;
 use crate::service::{Service, ServiceSettings};
 
 /// Streams of events do not end by themselves.

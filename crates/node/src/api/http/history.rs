@@ -2,6 +2,8 @@
 
 use axum::extract::Request;
 use kuberaft_backup::internal::rfc3339;
+use kuberaft_client::client::wire::{ChangeEntry, HistoryPage, WatchEvent};
+use kuberaft_core::kv::RowChange;
 
 use super::json::{json, json_within, reserve_for};
 use super::problem::ProblemKinds;
@@ -9,14 +11,12 @@ use super::query::Parameters;
 use super::txn::entry;
 use super::watch::change_entry;
 use super::{Call, HttpResult, Problem};
-use crate::client::wire::{ChangeEntry, HistoryPage, WatchEvent};
-use crate::kv::RowChange;
 
 pub(super) async fn history(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["key", "since", "timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
     let key = parameters.key.ok_or_else(|| Problem::bad_request("the parameter `key` is required"))?;
-    let mut found = call.service.keys().history(&call.permit, key, parameters.since, deadline).await?;
+    let mut found = call.service.keys.history(&call.permit, key, parameters.since, deadline).await?;
     let rows: Vec<_> =
         found.oldest.iter_mut().chain(found.changes.iter_mut().filter_map(RowChange::valued_row)).collect();
     let share = reserve_for(&call.service, &call.permit, rows, false, deadline).await?;
@@ -35,9 +35,9 @@ pub(super) async fn revision(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let (revision, time) = match (parameters.revision, parameters.time) {
         (Some(revision), None) => {
-            (revision, call.service.keys().time_of_revision(&call.permit, revision, deadline).await?)
+            (revision, call.service.keys.time_of_revision(&call.permit, revision, deadline).await?)
         }
-        (None, Some(time)) => call.service.keys().revision_at(&call.permit, time, deadline).await?,
+        (None, Some(time)) => call.service.keys.revision_at(&call.permit, time, deadline).await?,
         _ => {
             return Err(Problem::bad_request(
                 "exactly one of the parameters `revision` and `time` is required",

@@ -4,16 +4,15 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 use axum::response::IntoResponse;
+use kuberaft_client::input;
+use kuberaft_core::kv::Row;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::Call;
 use super::problem::ProblemKinds;
-use super::{HttpResult, Problem};
+use super::{Call, HttpResult, Problem};
 use crate::api::request::body::{Framing, ReceivedBody, SMALL_BYTES, body_of, held, receive};
-use crate::input;
-use crate::kv::Row;
 use crate::service::{Permit, RequestError, Service, Share, Time};
 use crate::traffic::RequestStage;
 
@@ -61,10 +60,10 @@ pub(super) async fn reserve_for(
     let share = if bytes <= SMALL_BYTES {
         Share::default()
     } else {
-        service.charges().response_share(permit.holder(), bytes, own_bytes, deadline).await?
+        service.charges.response_share(permit.holder(), bytes, own_bytes, deadline).await?
     };
     if !keys_only {
-        service.keys().load_values(permit, rows, deadline).await?;
+        service.keys.load_values(permit, rows, deadline).await?;
     }
     Ok(share)
 }

@@ -4,19 +4,17 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use bytes::Bytes;
+use kuberaft_client::client::internal::X_LEASE;
+use kuberaft_client::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
+use kuberaft_core::kv::{Action, Command, Condition, Keys, OpResult, Row, Txn, TxnResult};
+use kuberaft_types::types::{LeaseId, Revision};
 use tokio::time::Instant;
 
 use super::problem::ProblemKinds;
 use super::query::{Parameters, decode_key, parse_condition, parse_idempotency_key};
 use super::{Call, HttpResult, Problem, leases};
 use crate::api::request::body::{Framing, ReceivedBody, SMALL_BYTES, held, is_empty, receive};
-use crate::client::internal::X_LEASE;
-use crate::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
-use crate::kv::Row;
-use crate::kv::{Action, Command, Condition, Keys, OpResult, Txn, TxnResult};
-use crate::service::{Permit, Share};
-use crate::service::{RequestError, Service};
-use crate::types::{LeaseId, Revision};
+use crate::service::{Permit, RequestError, Service, Share};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -39,7 +37,7 @@ pub(super) async fn set(call: &Call, mut request: Request) -> HttpResult {
     let txn = Txn::put(key, value, Condition::Always);
     took_effect(
         call.service
-            .keys()
+            .keys
             .write(&call.permit, Command { action: txn.into(), idempotency_key }, deadline)
             .await?,
     )?;
@@ -53,7 +51,7 @@ pub(super) async fn get(call: &Call, request: Request) -> HttpResult {
     let key = parameters.key.ok_or_else(|| missing("key"))?;
     let deadline = call.time(parameters.timeout).deadline();
     let (found, _) =
-        call.service.keys().read(&call.permit, key, None, parameters.consistency, deadline).await?;
+        call.service.keys.read(&call.permit, key, None, parameters.consistency, deadline).await?;
     let (value, share) =
         value_of(&call.service, &call.permit, found.ok_or_else(Problem::key_not_found)?, deadline).await?;
     let kind = if std::str::from_utf8(&value).is_ok() { TEXT } else { BYTES };
@@ -68,11 +66,11 @@ async fn value_of(
     deadline: Instant,
 ) -> Result<(Bytes, Option<Share>), RequestError> {
     let share = if row.value_len() > SMALL_BYTES {
-        Some(service.charges().response_share(permit.holder(), row.value_len(), 0, deadline).await?)
+        Some(service.charges.response_share(permit.holder(), row.value_len(), 0, deadline).await?)
     } else {
         None
     };
-    Ok((service.keys().load_value(permit, row, deadline).await?.shared_value(), share))
+    Ok((service.keys.load_value(permit, row, deadline).await?.shared_value(), share))
 }
 
 fn shared_body(value: Bytes, share: Option<Share>) -> Body {
@@ -90,7 +88,7 @@ pub(super) async fn kv_get(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let (found, revision) = call
         .service
-        .keys()
+        .keys
         .read(&call.permit, key, parameters.revision, parameters.consistency, deadline)
         .await?;
     let row = found.ok_or_else(Problem::key_not_found)?;
@@ -113,7 +111,7 @@ pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout", "encoding", "lease", "ttl"])?;
     let key = key_of(&request)?;
     // Before the body is read.
-    call.service.keys().validate_key(&key)?;
+    call.service.keys.validate_key(&key)?;
     call.permit.trace.note(|notes| notes.read(&Keys::One(key.clone()), 0));
     let condition = parse_condition(request.headers())?;
     let idempotency_key = parse_idempotency_key(request.headers())?;
@@ -134,9 +132,9 @@ pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
     };
     let command = Command { action, idempotency_key };
     let written = if parameters.is_encoding_2 {
-        Box::pin(call.service.keys().write_encoding_2(&call.permit, command, deadline)).await?
+        Box::pin(call.service.keys.write_encoding_2(&call.permit, command, deadline)).await?
     } else {
-        call.service.keys().write(&call.permit, command, deadline).await?
+        call.service.keys.write(&call.permit, command, deadline).await?
     };
     let (revision, OpResult::Put { create_revision, version, .. }) = took_effect(written)? else {
         return Err(Problem::internal("a put returned the result of a different operation"));
@@ -157,7 +155,7 @@ pub(super) async fn kv_delete(call: &Call, request: Request) -> HttpResult {
     let idempotency_key = parse_idempotency_key(request.headers())?;
     let deadline = call.time(parameters.timeout).deadline();
     let command = Command { action: Txn::delete(key, condition).into(), idempotency_key };
-    let (revision, _) = took_effect(call.service.keys().write(&call.permit, command, deadline).await?)?;
+    let (revision, _) = took_effect(call.service.keys.write(&call.permit, command, deadline).await?)?;
     let mut response = answer(format!("{{\"revision\":{revision}}}\n").into(), JSON);
     response.headers_mut().insert(X_REVISION, revision.0.into());
     Ok(response)

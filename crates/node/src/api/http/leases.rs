@@ -1,20 +1,20 @@
 //! Leases: grant, renew, revoke and list them.
 
 use axum::extract::Request;
+use kuberaft_client::client::internal::RevokedLeases;
+use kuberaft_client::client::wire::{
+    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeaseTime, ListedLease, TTL_SECONDS_MAX,
+};
+use kuberaft_core::kv::internal::user_of_lease;
 use kuberaft_types::internal::shown_name;
+use kuberaft_types::types::LeaseId;
 
 use super::json::{json, json_encoded, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
-use crate::client::internal::RevokedLeases;
-use crate::client::wire::{
-    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeaseTime, ListedLease, TTL_SECONDS_MAX,
-};
-use crate::kv::internal::user_of_lease;
 use crate::service::no_lease;
-use crate::types::LeaseId;
 
 /// Longest body: one number.
 const BODY_BYTES_MAX: usize = 1 << 10;
@@ -28,7 +28,7 @@ pub(super) async fn grant(call: &Call, request: Request) -> HttpResult {
     let ReceivedBody { bytes, deadline, .. } = read_json(call, request, BODY_BYTES_MAX, time).await?;
     let LeaseRequest { ttl_seconds } = parse(&bytes)?;
     check_ttl(ttl_seconds)?;
-    let lease = call.service.leasing().grant(&call.permit, None, ttl_seconds, deadline).await?;
+    let lease = call.service.leasing.grant(&call.permit, None, ttl_seconds, deadline).await?;
     Ok(json(&LeaseEntry { lease, ttl_seconds }))
 }
 
@@ -44,8 +44,8 @@ pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), Problem> {
 pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
-    let leases = call.service.leasing().list(&call.permit, deadline).await?;
-    let shows = call.service.access().shows_lease_user(&call.permit);
+    let leases = call.service.leasing.list(&call.permit, deadline).await?;
+    let shows = call.service.access.shows_lease_user(&call.permit);
     let bytes = leases.len_max() * LISTED_BYTES;
     // One at a time, because a list of them would take as much memory again as its text.
     let encode = move || {
@@ -64,7 +64,7 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
         text.extend(b"]}");
         text
     };
-    let text = call.service.keys().build(&call.permit, bytes, deadline, encode).await?;
+    let text = call.service.keys.build(&call.permit, bytes, deadline, encode).await?;
     json_encoded(call, text, deadline).await
 }
 
@@ -74,7 +74,7 @@ pub(super) async fn time(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let id = lease_of(&request)?;
     let (lease, remaining) =
-        call.service.leasing().get(&call.permit, id, false, deadline).await?.ok_or_else(no_lease)?;
+        call.service.leasing.get(&call.permit, id, false, deadline).await?.ok_or_else(no_lease)?;
     Ok(json(&LeaseTime::new(id, lease.record().ttl_seconds, remaining.as_secs())))
 }
 
@@ -85,7 +85,7 @@ pub(super) async fn renew(call: &Call, request: Request) -> HttpResult {
     let lease = lease_of(&request)?;
     Ok(json(&LeaseEntry {
         lease,
-        ttl_seconds: call.service.leasing().renew(&call.permit, lease, deadline).await?,
+        ttl_seconds: call.service.leasing.renew(&call.permit, lease, deadline).await?,
     }))
 }
 
@@ -95,7 +95,7 @@ pub(super) async fn revoke(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let idempotency_key = parse_idempotency_key(request.headers())?;
     let (revision, deleted) =
-        call.service.leasing().revoke(&call.permit, lease_of(&request)?, idempotency_key, deadline).await?;
+        call.service.leasing.revoke(&call.permit, lease_of(&request)?, idempotency_key, deadline).await?;
     Ok(json(&DeletedReport { revision, deleted }))
 }
 
@@ -111,7 +111,7 @@ pub(super) async fn revoke_empty(call: &Call, request: Request) -> HttpResult {
     let (seconds_min, deadline) =
         (parameters.ttl_seconds.unwrap_or(1), call.time(parameters.timeout).deadline());
     Ok(json(&RevokedLeases {
-        revoked: call.service.leasing().revoke_empty(&call.permit, seconds_min, deadline).await?,
+        revoked: call.service.leasing.revoke_empty(&call.permit, seconds_min, deadline).await?,
     }))
 }
 

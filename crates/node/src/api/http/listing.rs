@@ -10,6 +10,9 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
+use kuberaft_client::client::wire::{DeletedReport, KeyEntry, KeyPage, X_REVISION};
+use kuberaft_core::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Sort, SortBy, Txn};
+use kuberaft_types::types::{Consistency, Revision};
 use tokio::time::Instant;
 
 use super::cursor::ListingId;
@@ -18,10 +21,7 @@ use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::txn::entry;
 use super::{Call, HttpResult, Problem};
-use crate::client::wire::{DeletedReport, KeyEntry, KeyPage, X_REVISION};
-use crate::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Sort, SortBy, Txn};
 use crate::service::{Permit, RequestError, Service, Time};
-use crate::types::{Consistency, Revision};
 
 /// Keys on a page if the client does not say how many.
 const PAGE_KEYS: u64 = 1_000;
@@ -185,7 +185,7 @@ impl Selection {
             ..RangeRequest::new(self.keys_after(from))
         };
         let (RangeResult { mut rows, count, more }, now) =
-            service.keys().range(&self.permit, &wanted, consistency, deadline).await?;
+            service.keys.range(&self.permit, &wanted, consistency, deadline).await?;
         let revision = if from.revision == Revision::default() { now } else { from.revision };
         let shown = page_len(&rows, self.keys_only, &mut 0);
         let more = more || shown < rows.len();
@@ -208,11 +208,7 @@ impl Selection {
         let is_brief = rows.len() as u64 <= PAGE_KEYS;
         let keys_only = self.keys_only;
         let text = move || write(&mut rows.iter().map(|row| entry(row, keys_only)));
-        if is_brief {
-            Ok(text())
-        } else {
-            service.keys().scan(&self.permit, deadline, |_| Some(text())).await
-        }
+        if is_brief { Ok(text()) } else { service.keys.scan(&self.permit, deadline, |_| Some(text())).await }
     }
 }
 
@@ -260,7 +256,7 @@ impl Lines {
             notes.read(&Keys::prefix(&self.selection.prefix), 0);
             notes.response_bytes += text.len() as u64;
         });
-        self.service.meters().count_messages(permit, 0, false);
+        self.service.meters.count_messages(permit, 0, false);
         Ok(Some((encoded_body(&self.service, permit, text, share, deadline).await?, self)))
     }
 }
@@ -311,7 +307,7 @@ pub(super) async fn delete(call: &Call, request: Request) -> HttpResult {
     let txn = Txn { success: [Op::Delete(Keys::prefix(&prefix))].into_iter().collect(), ..Txn::default() };
     let result = call
         .service
-        .keys()
+        .keys
         .write(&call.permit, Command { action: txn.into(), idempotency_key }, deadline)
         .await?;
     let deleted = match result.results.first() {

@@ -2,16 +2,16 @@
 
 use axum::extract::Request;
 use bytes::Bytes;
+use kuberaft_client::client::wire::Text;
+use kuberaft_core::kv::internal::decode_outline;
+use kuberaft_core::kv::{Action, Op, Txn, Work};
+use kuberaft_runtime::internal::driver::{Entry, Payload};
+use kuberaft_types::types::{LogIndex, Term};
 use serde::Serialize;
 
 use super::json::json;
 use super::query::Parameters;
 use super::{Call, HttpResult};
-use crate::client::wire::Text;
-use crate::driver::{Entry, Payload};
-use crate::kv::internal::decode_outline;
-use crate::kv::{Action, Op, Txn, Work};
-use crate::types::{LogIndex, Term};
 
 /// Entries in an answer if the client does not say how many.
 const ENTRIES: u64 = 100;
@@ -55,7 +55,7 @@ pub(super) async fn log(call: &Call, request: Request) -> HttpResult {
     let from = parameters.from.unwrap_or(LogIndex((last.0 + 1).saturating_sub(limit)));
     let page = call
         .service
-        .maintenance()
+        .maintenance
         .log(&call.permit, from, usize::try_from(limit).unwrap_or(usize::MAX), deadline)
         .await?;
     let status = call.service.handle()?.status();
@@ -86,7 +86,9 @@ type About = (Option<&'static str>, Option<Vec<u8>>, Option<usize>);
 fn about(command: &Bytes) -> About {
     let command = match decode_outline(command).map(|submission| submission.work) {
         Ok(Work::Command(command)) => command,
-        Ok(Work::Access(crate::kv::access::AccessChange::Follow(_))) => return (Some("follow"), None, None),
+        Ok(Work::Access(kuberaft_core::kv::access::AccessChange::Follow(_))) => {
+            return (Some("follow"), None, None);
+        }
         Ok(Work::Access(_)) => return (Some("access"), None, None),
         Err(_) => return (Some("unknown"), None, None),
     };
@@ -118,9 +120,10 @@ fn about_txn(txn: &Txn) -> About {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_core::kv::{Command, Condition};
+    use kuberaft_types::types::LogTime;
+
     use super::*;
-    use crate::kv::{Command, Condition};
-    use crate::types::LogTime;
 
     #[test]
     fn an_entry_is_shown_with_its_key_and_without_its_value() {

@@ -2,13 +2,13 @@
 
 use axum::extract::Request;
 use axum::http::Method;
+use kuberaft_client::client::wire::LogLevel;
 
 use super::json::{json, parse, read_json};
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
-use crate::client::wire::LogLevel;
 use crate::service::{MaintenanceOps, Service};
 
 /// Longest body: a level for each of many modules.

@@ -2,6 +2,12 @@
 
 use axum::extract::Request;
 use axum::http::Method;
+use kuberaft_client::client::wire::{
+    ChangeResult, MEMBERS_PREFIX, MemberDetail, MemberToAdd, MembersReport, TransferTo,
+};
+use kuberaft_core::membership::AdminRequest;
+use kuberaft_runtime::internal::driver::{Change, Configuration, Member, NewMember, ReplicaStatus};
+use kuberaft_types::types::NodeId;
 use tokio::time::Instant;
 
 use super::json::{json, parse, read_json};
@@ -10,13 +16,7 @@ use super::query::{Parameters, decode_key};
 use super::status::leader_report;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
-use crate::client::wire::{
-    ChangeResult, MEMBERS_PREFIX, MemberDetail, MemberToAdd, MembersReport, TransferTo,
-};
-use crate::driver::{Change, Configuration, Member, NewMember, ReplicaStatus};
-use crate::membership::AdminRequest;
 use crate::service::Service;
-use crate::types::NodeId;
 
 /// Longest body of an administrator's request: a few names.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -86,7 +86,7 @@ pub(super) async fn change(call: &Call, request: Request) -> HttpResult {
     let (member, action) = path.split_once('/').unwrap_or((path, ""));
     let member = decode_key(member)?;
     let member = std::str::from_utf8(&member).map_err(|_| Problem::bad_request("the path is not UTF-8"))?;
-    let ids = vec![call.service.members().resolve(member)?];
+    let ids = vec![call.service.members.resolve(member)?];
     call.permit
         .describe_change(|| format!("{} member {member}", if action.is_empty() { "remove" } else { action }));
     let change = match (request.method(), action) {
@@ -107,7 +107,7 @@ pub(super) async fn transfer(call: &Call, request: Request) -> HttpResult {
     let TransferTo { to } = if body.is_empty() { TransferTo::default() } else { parse(&body)? };
     call.permit
         .describe_change(|| format!("transfer leadership to {}", to.as_deref().unwrap_or("any voter")));
-    let to = to.map(|member| call.service.members().resolve(&member)).transpose()?;
+    let to = to.map(|member| call.service.members.resolve(&member)).transpose()?;
     carry_out(&call.service, AdminRequest::Transfer { to }, deadline).await
 }
 
@@ -115,10 +115,10 @@ pub(super) async fn transfer(call: &Call, request: Request) -> HttpResult {
 pub(super) async fn finalize(call: &Call, request: Request) -> HttpResult {
     let Parameters { timeout, .. } = Parameters::parse(request.uri().query(), &["timeout"])?;
     call.permit.describe_change(|| "finalize the upgrade".to_owned());
-    let index = call.service.members().finalize_upgrade(call.time(timeout).deadline()).await?;
+    let index = call.service.members.finalize_upgrade(call.time(timeout).deadline()).await?;
     Ok(json(&ChangeResult { index }))
 }
 
 async fn carry_out(service: &Service, request: AdminRequest, deadline: Instant) -> HttpResult {
-    Ok(json(&ChangeResult { index: service.members().change_cluster(request, deadline).await? }))
+    Ok(json(&ChangeResult { index: service.members.change_cluster(request, deadline).await? }))
 }

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 
 use axum::http::StatusCode;
+use kuberaft_client::client::wire::{NO_CREDENTIALS, Problem};
+use kuberaft_core::kv::access::AccessError;
+use kuberaft_core::membership::AdminReason;
 use kuberaft_types::internal::{shown_message, shown_name};
 
-use crate::client::wire::{NO_CREDENTIALS, Problem};
-use crate::kv::access::AccessError;
-use crate::membership::AdminReason;
-use crate::service::{ErrorCode, RequestError, RequestFailure};
+use crate::service::{ErrorCode, RequestError};
 
 fn problem(status: StatusCode, code: &'static str, detail: impl Into<Cow<'static, str>>) -> Problem {
     Problem {
@@ -92,59 +92,53 @@ pub(in crate::api) trait ProblemKinds {
 
 impl From<RequestError> for Problem {
     fn from(error: RequestError) -> Self {
-        let code = error.code();
-        let RequestError { failure, outcome, retry_after, detail } = error;
-        let (status, name) = match code {
-            ErrorCode::Invalid
-            | ErrorCode::EmptyKey
-            | ErrorCode::DuplicateKey
-            | ErrorCode::TooManyOps
-            | ErrorCode::KeyNotFound
-            | ErrorCode::FutureRevision
-            | ErrorCode::LeaseExists => (StatusCode::BAD_REQUEST, "bad_request"),
-            ErrorCode::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
-            ErrorCode::Forbidden => (StatusCode::FORBIDDEN, "forbidden"),
-            ErrorCode::Unauthenticated => (StatusCode::UNAUTHORIZED, "unauthenticated"),
-            ErrorCode::Overloaded => (StatusCode::TOO_MANY_REQUESTS, "overloaded"),
-            ErrorCode::Timeout => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
-            ErrorCode::NoLeader => (StatusCode::SERVICE_UNAVAILABLE, "no_leader"),
-            ErrorCode::NoQuorum => (StatusCode::SERVICE_UNAVAILABLE, "no_quorum"),
-            ErrorCode::NoSpace => (StatusCode::SERVICE_UNAVAILABLE, "no_space"),
-            ErrorCode::Compacted => (StatusCode::GONE, "compacted"),
-            ErrorCode::LeaseNotFound => (StatusCode::NOT_FOUND, "lease_not_found"),
-            ErrorCode::IdempotencyConflict => (StatusCode::UNPROCESSABLE_ENTITY, "idempotency_conflict"),
-            ErrorCode::ClusterVersion => (StatusCode::SERVICE_UNAVAILABLE, "cluster_version"),
-            ErrorCode::Administration(reason) => administration(reason),
-        };
-        let (status, name) = match failure {
-            RequestFailure::Denied(refusal) => access(refusal).unwrap_or((status, name)),
-            RequestFailure::Failed(_) | RequestFailure::Unfit | RequestFailure::WriteTurnedAway => {
-                (status, name)
-            }
-            RequestFailure::Source | RequestFailure::Forwarded => {
-                (StatusCode::SERVICE_UNAVAILABLE, "no_source")
-            }
-            RequestFailure::Unreadable => (StatusCode::SERVICE_UNAVAILABLE, "unreadable"),
-            RequestFailure::Forgotten => (StatusCode::CONFLICT, "outcome_forgotten"),
-            // A 4xx promises that nothing was applied, and clients repeat a request after 503 and 504.
-            RequestFailure::ReadsGone => {
-                return problem(StatusCode::INTERNAL_SERVER_ERROR, "reads_gone", detail);
-            }
-        };
-        let reason = match failure {
-            RequestFailure::Forwarded => Some(crate::client::wire::ALREADY_FORWARDED.into()),
-            RequestFailure::Unfit | RequestFailure::WriteTurnedAway => Some("member_unfit".into()),
-            RequestFailure::Denied(AccessError::NoCredentials) => Some(NO_CREDENTIALS.into()),
-            RequestFailure::Failed(ErrorCode::Administration(reason)) => Some(reason.code().into()),
-            RequestFailure::Denied(_)
-            | RequestFailure::Unreadable
-            | RequestFailure::Source
-            | RequestFailure::ReadsGone
-            | RequestFailure::Forgotten
-            | RequestFailure::Failed(_) => None,
+        let RequestError { code, outcome, retry_after, detail } = error;
+        let (status, name) = status_of(code);
+        let reason = match code {
+            // No `outcome`: it was applied.
+            ErrorCode::ReadsGone => return problem(status, name, detail),
+            ErrorCode::Forwarded => Some(kuberaft_client::client::wire::ALREADY_FORWARDED.into()),
+            ErrorCode::Unfit | ErrorCode::WriteTurnedAway => Some("member_unfit".into()),
+            ErrorCode::Denied(AccessError::NoCredentials) => Some(NO_CREDENTIALS.into()),
+            ErrorCode::Administration(reason) => Some(reason.code().into()),
+            _ => None,
         };
         let outcome = status.is_server_error().then_some(outcome);
         Self { outcome, reason, retry_after, ..problem(status, name, detail) }
+    }
+}
+
+fn status_of(code: ErrorCode) -> (StatusCode, &'static str) {
+    match code {
+        ErrorCode::Invalid
+        | ErrorCode::EmptyKey
+        | ErrorCode::DuplicateKey
+        | ErrorCode::TooManyOps
+        | ErrorCode::KeyNotFound
+        | ErrorCode::FutureRevision
+        | ErrorCode::LeaseExists => (StatusCode::BAD_REQUEST, "bad_request"),
+        ErrorCode::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
+        ErrorCode::Forbidden => (StatusCode::FORBIDDEN, "forbidden"),
+        ErrorCode::Unauthenticated => (StatusCode::UNAUTHORIZED, "unauthenticated"),
+        ErrorCode::Overloaded => (StatusCode::TOO_MANY_REQUESTS, "overloaded"),
+        ErrorCode::Timeout => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
+        // Clients go on to the next member after this code.
+        ErrorCode::NoLeader | ErrorCode::Unfit | ErrorCode::WriteTurnedAway => {
+            (StatusCode::SERVICE_UNAVAILABLE, "no_leader")
+        }
+        ErrorCode::NoQuorum => (StatusCode::SERVICE_UNAVAILABLE, "no_quorum"),
+        ErrorCode::NoSpace => (StatusCode::SERVICE_UNAVAILABLE, "no_space"),
+        ErrorCode::Compacted => (StatusCode::GONE, "compacted"),
+        ErrorCode::LeaseNotFound => (StatusCode::NOT_FOUND, "lease_not_found"),
+        ErrorCode::IdempotencyConflict => (StatusCode::UNPROCESSABLE_ENTITY, "idempotency_conflict"),
+        ErrorCode::ClusterVersion => (StatusCode::SERVICE_UNAVAILABLE, "cluster_version"),
+        ErrorCode::Administration(reason) => administration(reason),
+        ErrorCode::Denied(refusal) => access(refusal).unwrap_or_else(|| status_of(code.general())),
+        ErrorCode::Source | ErrorCode::Forwarded => (StatusCode::SERVICE_UNAVAILABLE, "no_source"),
+        ErrorCode::Unreadable => (StatusCode::SERVICE_UNAVAILABLE, "unreadable"),
+        ErrorCode::Forgotten => (StatusCode::CONFLICT, "outcome_forgotten"),
+        // A 4xx promises that nothing was applied, and clients repeat a request after 503 and 504.
+        ErrorCode::ReadsGone => (StatusCode::INTERNAL_SERVER_ERROR, "reads_gone"),
     }
 }
 

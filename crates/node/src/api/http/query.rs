@@ -7,16 +7,16 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use bytes::Bytes;
 use kuberaft_backup::internal::parse_rfc3339;
+use kuberaft_client::client::internal::X_APPLIED;
+use kuberaft_client::client::wire::{Consistency, IDEMPOTENCY_KEY};
+use kuberaft_client::input;
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::kv::{Condition, IdempotencyKey};
 use kuberaft_types::internal::shown_name;
+use kuberaft_types::types::{LeaseId, LogIndex, Revision};
 
 use super::Problem;
 use super::problem::ProblemKinds;
-use crate::client::internal::X_APPLIED;
-use crate::client::wire::{Consistency, IDEMPOTENCY_KEY};
-use crate::input;
-use crate::kv::internal::WallTime;
-use crate::kv::{Condition, IdempotencyKey};
-use crate::types::{LeaseId, LogIndex, Revision};
 
 /// The query parameters that any request may have.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -312,8 +312,9 @@ fn parse_etag(value: &HeaderValue) -> Option<Revision> {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_client::client::wire::quote;
+
     use super::*;
-    use crate::client::wire::quote;
 
     const ALL: [&str; 4] = ["key", "value", "consistency", "timeout"];
 

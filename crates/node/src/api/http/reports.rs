@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
+use kuberaft_client::client::internal::{QuotaUsage, RollbackReport};
+use kuberaft_client::client::wire::StatusReport;
+use kuberaft_runtime::internal::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
 use kuberaft_types::internal::HealthReport;
+use kuberaft_types::types::{LogIndex, NodeId, Term};
 use serde::Serialize;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::status::report;
-use crate::client::internal::{QuotaUsage, RollbackReport};
-use crate::client::wire::StatusReport;
-use crate::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
 use crate::service::{ArchiveState, LoadSample, MemberFollowing, ReasonCode, Service};
-use crate::types::{LogIndex, NodeId, Term};
 
 /// Time between two reports of the status.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
@@ -89,7 +89,7 @@ struct MissedEvent {
 pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
     let mut ticks = interval(STATUS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let load = service.meters.load.samples().boxed();
+    let load = service.meters.state.load.samples().boxed();
     let reports = OwnReports { service, ticks, load, followed: None };
     let next = |mut reports: OwnReports| async move { Some((reports.next().await?, reports)) };
     stream::unfold(reports, next).boxed()
@@ -97,7 +97,7 @@ pub fn own_reports(service: Arc<Service>) -> BoxStream<'static, String> {
 
 /// The status of a node as it is now.
 pub(super) fn status_now(service: &Service) -> String {
-    let (replica, rollback) = service.members().status_and_rollback();
+    let (replica, rollback) = service.members.status_and_rollback();
     let (status, reason_codes, health) = report(service, replica.as_ref());
     let mut event = StatusEvent {
         kind: "status",
@@ -109,10 +109,10 @@ pub(super) fn status_now(service: &Service) -> String {
         log_terms: Vec::new(),
         peers: Vec::new(),
         is_space_low: false,
-        archive: service.maintenance.archive.latest(),
-        follow: service.following().own_status(),
+        archive: service.maintenance.state.archive.latest(),
+        follow: service.following.own_status(),
         rollback,
-        quota: service.health().fuller_quota(),
+        quota: service.health.fuller_quota(),
         health,
     };
     if let Some(status) = replica {
@@ -120,7 +120,7 @@ pub(super) fn status_now(service: &Service) -> String {
         event.election_timeout_ms = millis(status.election_timeout);
         event.leader_silent_ms = status.leader_silent_for().map(millis);
         let begin = |start: &_| {
-            let &crate::types::LogPosition { index, term } = start;
+            let &kuberaft_types::types::LogPosition { index, term } = start;
             TermStart { term, index }
         };
         event.log_terms = status.log_terms.iter().map(begin).collect();

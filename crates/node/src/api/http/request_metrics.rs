@@ -4,10 +4,10 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use kuberaft_client::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 use tokio::time::Instant;
 
 use crate::api::request::operation::Operation;
-use crate::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 
 /// The codes that are sent, and 499 for a request that its client abandoned; any other counts as the last.
 const CODES: [&str; 19] = [
@@ -16,7 +16,7 @@ const CODES: [&str; 19] = [
 ];
 
 /// The counters and the histogram of one route.
-pub(super) struct RouteMetrics {
+pub(in crate::api) struct RouteMetrics {
     name: &'static str,
     total: IntCounterVec,
     counters: [OnceLock<IntCounter>; CODES.len()],
@@ -24,7 +24,7 @@ pub(super) struct RouteMetrics {
 }
 
 impl RouteMetrics {
-    pub(super) fn new(&Operation { name, class, .. }: &Operation, metrics: &Metrics) -> Self {
+    pub(in crate::api) fn new(&Operation { name, class, .. }: &Operation, metrics: &Metrics) -> Self {
         // `rate()` misses whatever a series has counted before its first scrape, so those for keys and leases start at zero.
         if class.is_some() || name.starts_with("/v1/leases") {
             for code in ["200", "429", "499", "500", "503", "504"] {
@@ -35,12 +35,12 @@ impl RouteMetrics {
         Self { name, total: metrics.http_requests_total.clone(), counters: Default::default(), durations }
     }
 
-    pub(super) fn begin(&self, started: Instant) -> PendingRequest<'_> {
+    pub(in crate::api) fn begin(&self, started: Instant) -> PendingRequest<'_> {
         PendingRequest { metrics: self, started, outcome: None }
     }
 
     /// Counts one answered request.
-    pub(super) fn observe(&self, status: StatusCode, duration: Duration) {
+    pub(in crate::api) fn observe(&self, status: StatusCode, duration: Duration) {
         let code = CODES.iter().position(|code| *code == status.as_str()).unwrap_or(CODES.len() - 1);
         self.counters[code].get_or_init(|| self.total.with_label_values(&[self.name, CODES[code]])).inc();
         self.durations.observe(duration.as_secs_f64());
@@ -48,14 +48,14 @@ impl RouteMetrics {
 }
 
 /// A request in progress. The server drops it if its client resets the stream, and it then counts as 499.
-pub(super) struct PendingRequest<'a> {
+pub(in crate::api) struct PendingRequest<'a> {
     metrics: &'a RouteMetrics,
     started: Instant,
     outcome: Option<(StatusCode, Duration)>,
 }
 
 impl PendingRequest<'_> {
-    pub(super) fn finish(mut self, status: StatusCode, duration: Duration) {
+    pub(in crate::api) fn finish(mut self, status: StatusCode, duration: Duration) {
         self.outcome = Some((status, duration));
     }
 }

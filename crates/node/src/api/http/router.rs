@@ -9,6 +9,8 @@ use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Response, header};
 use axum::response::IntoResponse;
+use kuberaft_client::client::internal::X_APPLIED;
+use kuberaft_client::client::wire::KV_PREFIX;
 use tokio::time::Instant;
 
 use super::auth::{add_successor, ageing_token};
@@ -23,14 +25,12 @@ use crate::api::request::call::{CallTerms, admit};
 use crate::api::request::leader::{check_leader, while_led};
 use crate::api::request::operation::{Operation, RequestKind};
 use crate::api::request::record::{RequestEnd, RequestRecord, trace_of};
-use crate::client::internal::X_APPLIED;
-use crate::client::wire::KV_PREFIX;
 use crate::service::{RouteNeed, Service};
 
 /// Everything that an HTTP request can reach on one port.
-pub(super) struct HttpRoutes {
+pub(in crate::api) struct HttpRoutes {
     service: Arc<Service>,
-    pub(super) scenarios: Scenarios,
+    pub(in crate::api) scenarios: Scenarios,
     /// Only clients' ports have it.
     gateway: Option<Gateway>,
     /// Begins with the three that have no path of their own.
@@ -40,8 +40,8 @@ pub(super) struct HttpRoutes {
 }
 
 /// Where a request leads.
-pub(super) struct HttpRoute {
-    pub(super) operation: Operation,
+pub(in crate::api) struct HttpRoute {
+    pub(in crate::api) operation: Operation,
     row: usize,
     /// The methods of its path, if its own is not one of them.
     allowed: Option<HeaderValue>,
@@ -52,7 +52,7 @@ const NO_METHOD_ROW: usize = 1;
 const OPTIONS_ROW: usize = 2;
 
 impl HttpRoutes {
-    pub(super) fn new(service: Arc<Service>, scenarios: Scenarios, gateway: Option<Gateway>) -> Self {
+    pub(in crate::api) fn new(service: Arc<Service>, scenarios: Scenarios, gateway: Option<Gateway>) -> Self {
         let for_clients = FOR_CLIENTS.iter().filter(|_| gateway.is_some());
         let routes = [&NO_PATH, &NO_METHOD, &OPTIONS].into_iter().chain(REPORTS).chain(for_clients);
         let rows: Vec<_> =
@@ -74,11 +74,11 @@ impl HttpRoutes {
         Self { service, scenarios, gateway, rows, paths }
     }
 
-    pub(super) fn has_keys(&self) -> bool {
+    pub(in crate::api) fn has_keys(&self) -> bool {
         self.gateway.is_some()
     }
 
-    pub(super) fn find(&self, method: &Method, path: &str) -> HttpRoute {
+    pub(in crate::api) fn find(&self, method: &Method, path: &str) -> HttpRoute {
         let takes_method = |row: &&usize| self.rows[**row].0.methods.split(',').any(|taken| taken == method);
         let (row, allowed) = match self.paths.at(path).map(|found| found.value) {
             Ok((rows, methods)) => rows
@@ -99,7 +99,7 @@ impl HttpRoutes {
     }
 
     /// There is no tracing span: at tens of thousands of requests a second it would cost more than the request.
-    pub(super) async fn respond(&self, found: HttpRoute, request: Request) -> Response<Body> {
+    pub(in crate::api) async fn respond(&self, found: HttpRoute, request: Request) -> Response<Body> {
         let (route, metrics) = &self.rows[found.row];
         let operation = &found.operation;
         let request = request.map(discarded_if_unread);
@@ -149,7 +149,7 @@ impl HttpRoutes {
     ) -> HttpResult {
         let service = &self.service;
         // The handler parses the query. Only the wait for a state is long enough to need the client's timeout before that.
-        let timeout = head.uri.query().filter(|_| !service.local().knows_access()).and_then(timeout_in);
+        let timeout = head.uri.query().filter(|_| !service.local.knows_access()).and_then(timeout_in);
         let terms =
             CallTerms { kind: operation.kind, started: record.started, timeout, requires_leader: false };
         let mut call = admit(service, operation, (head.method.as_str(), &head), terms, &record.trace).await?;
@@ -157,7 +157,7 @@ impl HttpRoutes {
         call.permit.bound = parse_bound(&head.headers)?;
         let ageing_token = ageing_token(&call, &head.headers);
         let request = Request::from_parts(head, body);
-        let line = service.audit().begin_route(&call.permit, operation.need);
+        let line = service.audit.begin_route(&call.permit, operation.need);
         let result = match handler {
             RouteHandler::Now(handler) => handler(self, &call, &request),
             RouteHandler::Later(handler) => handler(self, &call, request).await,

@@ -18,17 +18,17 @@ use crate::service::RouteNeed::{
     self, Administrator, Change, Deferred, Membership, Nothing, Open, Optional, Report, Root, User,
 };
 
-pub(super) struct Route {
+pub(in crate::api) struct Route {
     /// As the header `Allow` lists them.
-    pub(super) methods: &'static str,
-    pub(super) path: &'static str,
+    pub(in crate::api) methods: &'static str,
+    pub(in crate::api) path: &'static str,
     /// Its name is the label `route` of the metrics.
-    pub(super) operation: Operation,
-    pub(super) handler: RouteHandler,
+    pub(in crate::api) operation: Operation,
+    pub(in crate::api) handler: RouteHandler,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum RouteHandler {
+pub(in crate::api) enum RouteHandler {
     Now(fn(&HttpRoutes, &Call, &Request) -> HttpResult),
     Later(for<'a> fn(&'a HttpRoutes, &'a Call, Request) -> BoxFuture<'a, HttpResult>),
     /// It becomes a gRPC call, which is admitted and refused as in etcd.
@@ -47,7 +47,7 @@ const AUTH: &str = "/v1/auth";
 
 /// What reports on the node and its cluster. None shows a key or changes anything, so the operations port has them too.
 #[rustfmt::skip]
-pub(super) const REPORTS: &[Route] = &[
+pub(in crate::api) const REPORTS: &[Route] = &[
     report("/v1/status", Nothing, Now(|_, call, request| status::status(&call.service, request))),
     report("/v1/alarms", Nothing, Now(|_, call, request| status::alarms(&call.service, request))),
     report("/v1/members", Nothing, Now(|_, call, request| members::list(&call.service, request))),
@@ -74,7 +74,7 @@ pub(super) const REPORTS: &[Route] = &[
 
 /// What only the clients' port has.
 #[rustfmt::skip]
-pub(super) const FOR_CLIENTS: &[Route] = &[
+pub(in crate::api) const FOR_CLIENTS: &[Route] = &[
     // It writes by GET, so HEAD is not GET without the body here.
     route("GET,POST", "/set", User, later!(kv::set)).counted(Write),
     route(GET, "/get", User, later!(kv::get)).counted(Read),
@@ -125,14 +125,14 @@ pub(super) const FOR_CLIENTS: &[Route] = &[
     route("GET,HEAD,POST", "/v3beta/{*call}", Nothing, Gateway).named("/v3/{call}"),
 ];
 
-pub(super) const NO_PATH: Route =
+pub(in crate::api) const NO_PATH: Route =
     route("", "other", Nothing, Now(|_, _, request| page::unknown_path(request)));
-pub(super) const NO_METHOD: Route =
+pub(in crate::api) const NO_METHOD: Route =
     route("", "other", Nothing, Now(|_, _, _| Err(Problem::method_not_allowed())));
 
 /// `OPTIONS`, of any path. It is the default health check of `HAProxy`, which etcd passes. The response has no CORS headers,
 /// so a browser's preflight still fails.
-pub(super) const OPTIONS: Route = Route {
+pub(in crate::api) const OPTIONS: Route = Route {
     methods: "OPTIONS",
     ..report("/readyz", Nothing, Now(|_, call, request| Ok(status::readyz(&call.service, request))))
 };

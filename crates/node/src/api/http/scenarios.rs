@@ -4,13 +4,14 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::header;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use kuberaft_runtime::internal::time_slice::in_background;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -20,7 +21,6 @@ use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::body_of;
 use crate::service::{ErrorCode, RequestError};
-use crate::time_slice::in_background;
 use crate::traffic::thread_time;
 
 /// Path before a scenario's name.
@@ -69,7 +69,7 @@ pub struct Scenarios(Arc<ScenarioState>);
 struct ScenarioState {
     list: String,
     play: Box<Play>,
-    playground: OnceLock<PrepareRun>,
+    playground: Option<PrepareRun>,
     simulator: Arc<Mutex<SimulatorState>>,
     waiting: Semaphore,
 }
@@ -77,12 +77,16 @@ struct ScenarioState {
 impl Scenarios {
     /// `list` is the answer of `GET /v1/scenarios`.
     #[must_use]
-    pub fn new(list: String, play: impl Fn(&str, u64) -> Option<String> + Send + Sync + 'static) -> Self {
+    pub fn new(
+        list: String,
+        playground: Option<PrepareRun>,
+        play: impl Fn(&str, u64) -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
         let waiting = Semaphore::new(WAITING_MAX);
         Self(Arc::new(ScenarioState {
             list,
             play: Box::new(play),
-            playground: OnceLock::new(),
+            playground,
             simulator: Arc::default(),
             waiting,
         }))
@@ -114,8 +118,7 @@ impl Scenarios {
     pub(super) async fn playground(&self, call: &Call, request: Request) -> HttpResult {
         let given =
             Parameters::parse(request.uri().query(), &["seed", "nodes", "scenario", "actions", "until"])?;
-        let prepare =
-            self.0.playground.get().ok_or_else(|| Problem::not_found("this node has no playground"))?;
+        let prepare = self.0.playground.ok_or_else(|| Problem::not_found("this node has no playground"))?;
         // Before it waits for its turn, so that a run which is too long is refused at once.
         let play = prepare(&PlaygroundQuery {
             seed: given.seed.unwrap_or(1),
@@ -143,7 +146,7 @@ impl Scenarios {
             simulator
         });
         let mut simulator = turn.await.map_err(|_| busy())?;
-        let payer = call.service.meters().payer(&call.permit);
+        let payer = call.service.meters.payer(&call.permit);
         // The lock is kept until the end, also if the client is gone by then.
         let result = spawn_blocking(move || {
             let before = thread_time();
@@ -160,13 +163,6 @@ impl Scenarios {
     }
 }
 
-/// Adds the playground to `scenarios`.
-#[must_use]
-pub fn with_playground(scenarios: Scenarios, prepare: PrepareRun) -> Scenarios {
-    let _ = scenarios.0.playground.set(prepare);
-    scenarios
-}
-
 impl SimulatorState {
     fn pause_at(&self, now: Instant) -> Duration {
         self.paid_off_at.map_or(Duration::ZERO, |at| at - (now + BURST * CORE_SHARE))
@@ -180,7 +176,7 @@ impl SimulatorState {
 /// None at all.
 impl Default for Scenarios {
     fn default() -> Self {
-        Self::new(r#"{"scenarios":[]}"#.to_owned(), |_, _| None)
+        Self::new(r#"{"scenarios":[]}"#.to_owned(), None, |_, _| None)
     }
 }
 

@@ -11,7 +11,7 @@ pub struct HttpSettings {
     /// connections that never send a whole request head. A client may pause a response for as long if others wait for the
     /// memory for answers, and otherwise for 60 times as long. Default 60 s.
     pub idle_timeout: Duration,
-    /// How long [`serve`](super::serve) waits for requests under way once it was told to stop. Default 6 s:
+    /// How long a port waits for requests under way once it was told to stop. Default 6 s:
     /// longer than a request may take.
     pub drain_timeout: Duration,
     /// Connections of clients at one time. At the limit, others are closed to make room. Default 10,000.
@@ -45,7 +45,7 @@ pub struct ConnectionSettings {
     /// Concurrent streams on one HTTP/2 connection, 1 or more. Default 65,536.
     pub streams_max: u32,
     /// Memory that the HTTP/2 streams of all ports share, in bytes: for their state, and for the start of bodies that wait
-    /// for the memory for requests. `None`: a node chooses by its memory limit, and [`serve_with`](super::serve_with) takes
+    /// for the memory for requests. `None`: a node chooses by its memory limit, and a port by itself takes
     /// 96 MiB.
     pub stream_memory_bytes: Option<usize>,
     /// Silence after which the node probes a client, by TCP keep-alive and HTTP/2 ping. Zero turns both off. Default 30 s.
@@ -56,11 +56,10 @@ pub struct ConnectionSettings {
 
 impl ConnectionSettings {
     /// Enough for more than 10,000 streams.
-    #[doc(hidden)]
     pub const STREAM_MEMORY_BYTES: usize = crate::ledger::STREAM_MEMORY_BYTES;
 
     /// Interval and timeout, if keep-alive is on.
-    pub(super) fn keepalive(&self) -> Option<(Duration, Duration)> {
+    pub(in crate::api) fn keepalive(&self) -> Option<(Duration, Duration)> {
         // A longer time makes no difference, and could overflow a deadline.
         let [interval, timeout] = [self.keepalive_interval, self.keepalive_timeout]
             .map(|time| time.min(Duration::from_hours(24 * 365)));

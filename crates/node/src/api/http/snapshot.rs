@@ -9,13 +9,13 @@ use axum::http::{HeaderName, header};
 use axum::response::IntoResponse;
 use futures_util::StreamExt;
 use kuberaft_backup::internal::rfc3339;
+use kuberaft_client::client::internal::X_CLUSTER;
+use kuberaft_client::client::wire::X_REVISION;
+use kuberaft_runtime::internal::driver::internal::wall_time;
 
 use super::json::{json, parse, read_json};
 use super::query::Parameters;
 use super::{Call, HttpResult};
-use crate::client::internal::X_CLUSTER;
-use crate::client::wire::X_REVISION;
-use crate::driver::internal::wall_time;
 use crate::service::Backup;
 
 /// The member's clock.
@@ -30,7 +30,7 @@ pub(super) async fn snapshot(call: &Call, request: Request) -> HttpResult {
     let deadline = call.time(parameters.timeout).deadline();
     let Backup { cluster_id, revision, pieces } = call
         .service
-        .maintenance()
+        .maintenance
         .snapshot(&call.permit, crate::service::NATIVE_FORMAT, parameters.consistency, deadline)
         .await?;
     let file = format!("attachment; filename=\"kuberaft-{cluster_id}-{revision}.snapshot\"");
@@ -47,7 +47,7 @@ pub(super) async fn snapshot(call: &Call, request: Request) -> HttpResult {
 pub(super) async fn stored(call: &Call, request: Request) -> HttpResult {
     let time = call.time(Parameters::parse(request.uri().query(), &["timeout"])?.timeout);
     let body = read_json(call, request, REPORT_BYTES_MAX, time).await?;
-    call.service.maintenance().note_backup(parse(&body.bytes)?)?;
+    call.service.maintenance.note_backup(parse(&body.bytes)?)?;
     Ok(json(&serde_json::json!({})))
 }
 
@@ -58,7 +58,7 @@ pub(super) async fn archive(call: &Call, request: Request) -> HttpResult {
     // Read before the barrier, so that the first page has all that was acknowledged by this time.
     let time = rfc3339(wall_time());
     let pages =
-        call.service.maintenance().archive_pages(call.permit.clone(), parameters.from, deadline).await?;
+        call.service.maintenance.archive_pages(call.permit.clone(), parameters.from, deadline).await?;
     let body = Body::from_stream(pages.map(Ok::<_, Infallible>));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (X_TIME, time)], body)
         .into_response())
@@ -68,6 +68,6 @@ pub(super) async fn archive(call: &Call, request: Request) -> HttpResult {
 pub(super) async fn progress(call: &Call, request: Request) -> HttpResult {
     let time = call.time(Parameters::parse(request.uri().query(), &["timeout"])?.timeout);
     let body = read_json(call, request, REPORT_BYTES_MAX, time).await?;
-    call.service.maintenance().note_archive(parse(&body.bytes)?)?;
+    call.service.maintenance.note_archive(parse(&body.bytes)?)?;
     Ok(json(&serde_json::json!({})))
 }

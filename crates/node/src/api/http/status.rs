@@ -6,21 +6,22 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse;
+use kuberaft_client::client::internal::StatusExtras;
+use kuberaft_client::client::wire::{
+    AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage,
+};
 use kuberaft_core::internal::Ailment;
+use kuberaft_runtime::internal::driver::internal::{InternalHandle, SupervisedReplica};
+use kuberaft_runtime::internal::driver::{Handle, Member, ReplicaStatus};
 use kuberaft_types::internal::HealthReport;
+use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 use serde::Serialize;
 
 use super::json::json;
 use super::problem::ProblemKinds;
 use super::query::Parameters;
 use super::{Call, HttpResult, Problem};
-use crate::client::internal::StatusExtras;
-use crate::client::wire::{AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage};
-use crate::driver::internal::InternalHandle;
-use crate::driver::internal::SupervisedReplica;
-use crate::driver::{Handle, Member, ReplicaStatus};
 use crate::service::{Alarm, ReasonCode, RequestError, Service};
-use crate::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
 /// `GET /v1/status`.
 pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
@@ -36,15 +37,15 @@ pub(super) fn status(service: &Service, request: &Request) -> HttpResult {
     [usage.keys, usage.bytes, usage.history_bytes, usage.quota_bytes] =
         [&metrics.kv_keys, &metrics.kv_bytes, &metrics.kv_history_bytes, &metrics.kv_quota_bytes]
             .map(|gauge| gauge.get().unsigned_abs());
-    let (replica, rollback) = service.members().status_and_rollback();
+    let (replica, rollback) = service.members.status_and_rollback();
     let (status, _, health) = report(service, replica.as_ref());
     let extras = StatusExtras {
         usage: Some(usage),
-        quota: service.health().fuller_quota(),
+        quota: service.health.fuller_quota(),
         health: Some(health),
         rollback,
-        awaits_auth: service.access().awaits_auth(),
-        notes_exposed_clients: service.access().prepares_closing(),
+        awaits_auth: service.access.awaits_auth(),
+        notes_exposed_clients: service.access.prepares_closing(),
     };
     Ok(json(&FullStatus { status, extras }))
 }
@@ -86,7 +87,7 @@ pub(super) fn check(service: &Service, request: &Request) -> HttpResult {
         ),
         ("/readyz", "non_learner") => {
             let is_voter = status.is_some_and(|status| status.configuration.is_voter(status.node_id));
-            reason(!is_voter || service.local().awaits_promotion(), "this node is not a voter")
+            reason(!is_voter || service.local.awaits_promotion(), "this node is not a voter")
         }
         _ => return Err(Problem::not_found("no such check")),
     };
@@ -119,16 +120,16 @@ pub(super) async fn health(call: &Call, request: Request) -> HttpResult {
     let reason = match alarm {
         Some(alarm) => format!("ALARM {}", alarm.name),
         None if has("serializable=true") => {
-            call.service.local().check_state().err().map_or_else(String::new, failure)
+            call.service.local.check_state().err().map_or_else(String::new, failure)
         }
-        None if !call.service.health().has_leader() => "RAFT NO LEADER".into(),
+        None if !call.service.health.has_leader() => "RAFT NO LEADER".into(),
         None if !unfit.is_empty() => unfit.into(),
         None => {
             let read = tokio::select! {
-                read = call.service.local().read_barrier(call.time(None).deadline()) => read,
+                read = call.service.local.read_barrier(call.time(None).deadline()) => read,
                 error = call.service.oversight.unfit() => Err(error),
             };
-            read.map_or_else(failure, |()| call.service.health().reasons_now().join("; "))
+            read.map_or_else(failure, |()| call.service.health.reasons_now().join("; "))
         }
     };
     let is_healthy = reason.is_empty();
@@ -171,10 +172,10 @@ pub(super) fn report(
     status: Option<&ReplicaStatus>,
 ) -> (StatusReport, Vec<Option<ReasonCode>>, HealthReport) {
     let replica = service.handle().ok();
-    let obstacles = service.health().coded_reasons(status);
-    let health = service.health().report(status);
+    let obstacles = service.health.coded_reasons(status);
+    let health = service.health.report(status);
     let healthy = obstacles.is_empty();
-    let alarms = service.health().coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code)));
+    let alarms = service.health.coded_alarms().map(|(alarm, code)| (alarm.detail, Some(code)));
     let mentioned = service.mentioned().map(|text| (text, None));
     let (reasons, codes) = obstacles.into_iter().chain(alarms).chain(mentioned).unzip();
     let mut report = StatusReport {

@@ -1,6 +1,14 @@
 //! `POST /v1/txn`: a transaction in JSON.
 
 use axum::extract::Request;
+use kuberaft_client::client::wire::{
+    CompareRequest, DeleteRequest, GetRequest, KeyEntry, OpReport, OpRequest, Operand, PutRequest,
+    RelationName, TargetName, Text, TxnReport, TxnRequest,
+};
+use kuberaft_core::kv::{
+    Command, Compare, CompareTarget, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Txn, TxnResult,
+};
+use kuberaft_types::types::{LeaseId, Revision};
 
 use super::json::{json_within, parse, read_json, reserve_for};
 use super::listing::{PAGE_KEYS_MAX, page_len};
@@ -8,15 +16,7 @@ use super::problem::ProblemKinds;
 use super::query::{Parameters, parse_idempotency_key};
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::ReceivedBody;
-use crate::client::wire::{
-    CompareRequest, DeleteRequest, GetRequest, KeyEntry, OpReport, OpRequest, Operand, PutRequest,
-    RelationName, TargetName, Text, TxnReport, TxnRequest,
-};
-use crate::kv::{
-    Command, Compare, CompareTarget, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Txn, TxnResult,
-};
 use crate::service::RequestError;
-use crate::types::{LeaseId, Revision};
 
 /// `POST /v1/txn`.
 pub(super) async fn txn(call: &Call, request: Request) -> HttpResult {
@@ -28,7 +28,7 @@ pub(super) async fn txn(call: &Call, request: Request) -> HttpResult {
         read_json(call, request, call.service.settings.request_bytes_max, time).await?;
     let wanted: TxnRequest = parse(&bytes)?;
     let command = Command { action: parse_txn(&wanted)?.into(), idempotency_key };
-    let mut result = call.service.keys().write(&call.permit, command, deadline).await?;
+    let mut result = call.service.keys.write(&call.permit, command, deadline).await?;
     let mut stubs = Vec::new();
     shown_stubs(&wanted, &mut result, &mut 0, &mut stubs);
     let share = reserve_for(&call.service, &call.permit, stubs, false, deadline)

@@ -17,6 +17,10 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
+use kuberaft_client::client::internal::{X_CLUSTER, X_CONTINUES, X_PROGRESS};
+use kuberaft_client::client::wire::{ChangeEntry, Text, X_REVISION};
+use kuberaft_core::kv::{Delivery, Keys, Row, RowChange};
+use kuberaft_types::types::Revision;
 use tokio::time::{Instant, timeout};
 
 use super::events::last_event_id;
@@ -26,11 +30,7 @@ use super::txn::entry;
 use super::{Call, HttpResult, Problem};
 use crate::api::request::body::SMALL_BYTES;
 use crate::api::request::leader::{has_leader_header, while_led};
-use crate::client::internal::{X_CLUSTER, X_CONTINUES, X_PROGRESS};
-use crate::client::wire::{ChangeEntry, Text, X_REVISION};
-use crate::kv::{Delivery, Keys, Row, RowChange};
 use crate::service::{ErrorCode, RequestError, Service, Share, Watch};
-use crate::types::Revision;
 
 /// After so long without a change, the client hears how far the watch is. So proxies keep the connection, and the server
 /// notices that a client is gone.
@@ -47,7 +47,7 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["key", "prefix", "since"])?;
     let keys = match (parameters.key, parameters.prefix) {
         (Some(key), None) => {
-            call.service.keys().validate_key(&key)?;
+            call.service.keys.validate_key(&key)?;
             Keys::One(key)
         }
         (None, prefix) => Keys::prefix(&prefix.unwrap_or_default()),
@@ -64,9 +64,9 @@ pub(super) async fn watch(call: &Call, request: Request) -> HttpResult {
     let interval = asked_interval.as_ref().map_or(Ok(PROGRESS_INTERVAL), parse_interval)?;
     if asked_interval.is_some() && call.terms.requires_leader {
         // Such a client takes each event for a sign that it is up to date. Earlier ones would stop asking for a leader.
-        call.service.health().check_current()?;
+        call.service.health.check_current()?;
     }
-    let watch = call.service.watches().watch(&call.permit, keys, since, call.time(None).deadline()).await?;
+    let watch = call.service.watches.watch(&call.permit, keys, since, call.time(None).deadline()).await?;
     let hasleader = has_leader_header(request.headers()).then_some(call.terms.requires_leader);
     let feed = EventFeed {
         service: Arc::clone(&call.service),
@@ -109,8 +109,8 @@ async fn check_was_reached(call: &Call, seen: Revision) -> Result<(), RequestErr
         return Ok(());
     }
     // This member may only lag. If it cannot find out, it has no leader, and the watch ends soon.
-    match call.service.keys().time_of_revision(&call.permit, seen, call.time(None).deadline()).await {
-        Err(error) if error.code() == ErrorCode::FutureRevision => Err(RequestError::new(
+    match call.service.keys.time_of_revision(&call.permit, seen, call.time(None).deadline()).await {
+        Err(error) if error.code == ErrorCode::FutureRevision => Err(RequestError::new(
             ErrorCode::Compacted,
             format!(
                 "`Last-Event-ID` names revision {seen}, which this cluster has not reached: list the keys again"
@@ -177,7 +177,7 @@ impl EventFeed {
 
     /// Takes the next part of a revision. Nothing else can be sent in the middle of an event, not even why the watch ends.
     async fn continue_event(&mut self) -> Result<(), RequestError> {
-        let part = self.watch.next_audited(self.service.audit()).await?;
+        let part = self.watch.next_audited(&self.service.audit).await?;
         self.take(part.ok_or_else(|| RequestError::new(ErrorCode::NoLeader, "this node is stopping"))?);
         Ok(())
     }
@@ -185,7 +185,7 @@ impl EventFeed {
     /// Takes the next changes, or breaks with what the stream has in their place.
     async fn await_changes(&mut self) -> ControlFlow<Option<Vec<u8>>> {
         let delivered = tokio::select! {
-            delivered = timeout(self.interval, self.watch.next_audited(self.service.audit())) => delivered,
+            delivered = timeout(self.interval, self.watch.next_audited(&self.service.audit)) => delivered,
             Ok(()) = self.stop_notice.changed() => return ControlFlow::Break(Some(progress(&self.watch))),
         };
         ControlFlow::Break(match delivered {
@@ -201,7 +201,7 @@ impl EventFeed {
             }
             Ok(Err(error)) => {
                 self.has_ended = true;
-                match error.code() {
+                match error.code {
                     _ if error.is_denial() => Some(last_event("denied", &error)),
                     ErrorCode::Compacted => Some(last_event("compacted", &error)),
                     // A new request will do, as after authentication was enabled.
@@ -217,7 +217,7 @@ impl EventFeed {
         // the leader, and kuberaft's clients send it with an interval that would put too much load on the source.
         if self.hasleader.is_none() {
             let deadline = Instant::now() + self.service.settings.request_timeout;
-            if let Err(error) = self.service.following().check_source(deadline).await {
+            if let Err(error) = self.service.following.check_source(deadline).await {
                 self.has_ended = true;
                 return last_event("no_leader", &error);
             }
@@ -228,7 +228,7 @@ impl EventFeed {
     /// Returns a `progress` event, which clients take for a sign that they are up to date. A member that cannot know that
     /// sends only the id, which dispatches no event and still tells the client where to resume.
     fn heartbeat(&self) -> Vec<u8> {
-        let health = self.service.health();
+        let health = &self.service.health;
         let accepts_stale = self.hasleader == Some(false);
         if accepts_stale || health.has_leader() && health.check_current().is_ok() {
             progress(&self.watch)
@@ -268,7 +268,7 @@ impl EventFeed {
             return Ok(None);
         }
         let rows = self.changes.iter_mut().take(count).filter_map(RowChange::valued_row).collect();
-        service.keys().load_values(self.watch.permit(), rows, deadline()).await.map(|()| Some(count))
+        service.keys.load_values(self.watch.permit(), rows, deadline()).await.map(|()| Some(count))
     }
 
     /// Returns false if it would have to wait.
@@ -283,7 +283,7 @@ impl EventFeed {
         self.share.amount() > 0
     }
 
-    /// The data of each event is a [`WatchEvent`](crate::client::wire::WatchEvent).
+    /// The data of each event is a [`WatchEvent`](kuberaft_client::client::wire::WatchEvent).
     fn encode(&mut self, count: usize) -> Vec<u8> {
         let mut text = Vec::new();
         for _ in 0..count {

@@ -133,8 +133,7 @@ async fn read_shared(
                 }
                 _ if content.bytes > UNANNOUNCED_BYTES => bytes_max,
                 _ => {
-                    start
-                        .merge(service.charges().hold(holder, content.bytes.saturating_sub(start.amount()))?);
+                    start.merge(service.charges.hold(holder, content.bytes.saturating_sub(start.amount()))?);
                     continue;
                 }
             };
@@ -283,7 +282,7 @@ pub(in crate::api) async fn body_of(
     if value.len() <= SMALL_BYTES {
         return Ok(value.into());
     }
-    let share = service.charges().response_share(permit.holder(), value.len(), own_bytes, deadline).await?;
+    let share = service.charges.response_share(permit.holder(), value.len(), own_bytes, deadline).await?;
     Ok(held(value, share))
 }
 

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::caller::credentials;
 use super::operation::{Operation, RequestKind, StartWait};
-use crate::service::{Credentials, Permit, RequestError, RequestFailure, Service, Time};
+use crate::service::{Credentials, ErrorCode, Permit, RequestError, Service, Time};
 use crate::traffic::{RequestStage, RequestTrace};
 
 /// Longest wait of a call for a node that starts. Its client retries after that.
@@ -51,15 +51,11 @@ pub(in crate::api) async fn admit(
     mut terms: CallTerms,
     trace: &RequestTrace,
 ) -> Result<Call, RequestError> {
-    if operation.waits_for >= StartWait::Readiness && service.local().is_starting() {
+    if operation.waits_for >= StartWait::Readiness && service.local.is_starting() {
         let longest = terms.timeout.map_or(START_WAIT_MAX, |timeout| timeout.min(START_WAIT_MAX));
-        Box::pin(service.health().await_start(terms.started + longest)).await.map_err(|error| {
+        Box::pin(service.health.await_start(terms.started + longest)).await.map_err(|error| {
             RequestError {
-                failure: if error.failure == RequestFailure::WriteTurnedAway {
-                    error.failure
-                } else {
-                    RequestFailure::Unfit
-                },
+                code: if error.code == ErrorCode::WriteTurnedAway { error.code } else { ErrorCode::Unfit },
                 detail: format!("this node is not ready: {error}").into(),
                 ..error
             }
@@ -71,14 +67,14 @@ pub(in crate::api) async fn admit(
     }
     let deadline = service.time(terms.started, terms.timeout).deadline();
     if operation.waits_for == StartWait::Replica {
-        service.local().await_replica(deadline).await;
+        service.local.await_replica(deadline).await;
     }
     let credentials = Credentials {
         is_for_stream: operation.takes_stream,
         ..credentials(&head.headers, head.extensions.get())
     };
     let permit = service
-        .access()
+        .access
         .authorize(credentials, (method, head.uri.path()), operation.need, trace, deadline)
         .await?;
     // Requests for keys enter their next stage at once, and need not read the clock twice.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use kuberaft_client::tls::Wire;
+use kuberaft_types::types::Password;
 
 use super::headers::any_of;
 use crate::ledger::ConnectionAccount;
 use crate::service::{Caller, Credentials, Presented};
-use crate::tls::Wire;
-use crate::types::Password;
 
 /// Headers of proxies: what comes through one does not come from this machine. Envoy as a sidecar sets no `X-Forwarded-For`,
 /// but the protocol and the client's certificate. Linkerd names a meshed client.

@@ -31,7 +31,7 @@ pub(in crate::api) fn check_leader(
     if is_required && matches!(kind, RequestKind::Stream | RequestKind::Events) {
         service.oversight.check_fit()?;
     }
-    if is_required && !service.health().has_leader() {
+    if is_required && !service.health.has_leader() {
         // After "no leader", etcd's clients give up instead of trying the members that have one.
         service.oversight.check_fit_to_write()?;
         return Err(RequestError::new(ErrorCode::NoLeader, "no leader is known at this node"));
@@ -46,7 +46,7 @@ pub(in crate::api) fn has_leader_header(headers: &HeaderMap) -> bool {
 
 /// Ends server-sent events with an event of type `no_leader` when the node has lost its leader.
 pub(in crate::api) fn while_led(events: Body, service: Arc<Service>) -> Body {
-    let lost = Box::pin(async move { service.health().leader_lost().await });
+    let lost = Box::pin(async move { service.health.leader_lost().await });
     Body::from_stream(stream::unfold(Some((events.into_data_stream(), lost, true)), |state| async move {
         let (mut events, mut lost, is_between) = state?;
         tokio::select! {

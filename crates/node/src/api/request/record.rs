@@ -102,20 +102,20 @@ impl<'a> RequestRecord<'a> {
         let now = Instant::now();
         let took = now - self.started;
         if let Some(class) = operation.class {
-            service.meters.load.count(class, took, end.is_unserved());
+            service.meters.state.load.count(class, took, end.is_unserved());
         }
         self.trace.note(|notes| {
-            if operation.kind != RequestKind::Queued && service.meters().is_slow(took) {
+            if operation.kind != RequestKind::Queued && service.meters.is_slow(took) {
                 let describe = || {
                     let method =
                         self.method.map_or_else(String::new, |method| format!("{:.16} ", method.as_str()));
                     (method + operation.name, end.status())
                 };
-                service.meters().note_slow(notes, self.started..now, !operation.is_monitoring, &describe);
+                service.meters.note_slow(notes, self.started..now, !operation.is_monitoring, &describe);
             }
             let is_error = end.is_error(operation.kind);
             if !operation.is_monitoring || (is_error && !end.is_unserved()) {
-                service.meters.traffic.count(notes, 1, is_error.into(), now);
+                service.meters.state.traffic.count(notes, 1, is_error.into(), now);
             }
         });
         took

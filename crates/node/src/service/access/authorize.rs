@@ -5,25 +5,25 @@
 
 use std::sync::{Arc, OnceLock};
 
+use kuberaft_client::client::internal::Exposure;
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::access::{AccessError, Need, Principal};
+use kuberaft_core::membership::{AdminError, AdminReason};
+use kuberaft_runtime::internal::driver::{RoleName, StoreGuard};
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::Consistency;
 use tokio::time::{Instant, sleep};
 
 use super::AccessOps;
 use super::administrators::Caller;
 use super::login::{Credentials, Presented};
-use crate::client::internal::Exposure;
 use crate::credentials::SignedToken;
-use crate::driver::{RoleName, StoreGuard};
-use crate::kv::View;
-use crate::kv::access::{AccessError, Need, Principal};
 use crate::ledger::Holder;
-use crate::membership::{AdminError, AdminReason};
 use crate::service::audit::{AuditLevel, Subject};
 use crate::service::explain::missing;
 use crate::service::permit::{AuditedCall, RouteNeed};
-use crate::service::{ErrorCode, OpenTo, Permit, RequestError, RequestFailure};
+use crate::service::{ErrorCode, OpenTo, Permit, RequestError};
 use crate::traffic::{RequestStage, RequestTrace};
-use crate::types::Consistency;
 
 /// Characters of a path that the audit log shows.
 const CALL_CHARS_MAX: usize = 256;
@@ -108,7 +108,7 @@ impl AccessOps {
             && route == RouteNeed::User
             && matches!(credentials.secret, Some(Presented::Token(token)) if SignedToken::parse(token).is_some())
             && let Some(failure) = permit.failure()
-            && failure.failure == RequestFailure::Denied(AccessError::InvalidToken)
+            && failure.code == ErrorCode::Denied(AccessError::InvalidToken)
         {
             return Err(failure.clone());
         }
@@ -240,7 +240,7 @@ impl AccessOps {
         deadline: Instant,
     ) -> Result<(), RequestError> {
         // A password that was not checked in time has used up the deadline, and the barrier would hide that.
-        if self.local.has_quorum() && refusal.code() != ErrorCode::Overloaded {
+        if self.local.has_quorum() && refusal.code.general() != ErrorCode::Overloaded {
             self.local.read_barrier(deadline).await
         } else {
             Err(refusal)

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use kuberaft_client::client::internal::{ExposedClient, Exposure};
 use tokio::time::Instant;
 
-use crate::client::internal::{ExposedClient, Exposure};
 use crate::ledger::ConnectionAccount;
 
 /// A client without a connection is reported for this long after it opened its last one.

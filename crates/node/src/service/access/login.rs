@@ -4,6 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_core::kv::access::{
+    AccessChange, AccessError, LOGOUT_LEVEL, LoginId, LoginStamp, Principal, ROOT, User,
+};
+use kuberaft_core::kv::internal::{is_ahead_of_restored, user_named};
+use kuberaft_types::types::Password;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
@@ -12,16 +17,11 @@ use super::administrators::Caller;
 use crate::credentials::{
     AccountRefusal, Busy, Jws, Login, PasswordMatch, SignedToken, TokenKind, unix_seconds,
 };
-use crate::kv::access::{
-    AccessChange, AccessError, LOGOUT_LEVEL, LoginId, LoginStamp, Principal, ROOT, User,
-};
-use crate::kv::internal::{is_ahead_of_restored, user_named};
 use crate::ledger::{ConnectionAccount, Holder, Resource};
 use crate::service::audit::{AuditLevel, Subject};
 use crate::service::permit::AuthMethod;
 use crate::service::random::random_id;
 use crate::service::{ErrorCode, Permit, RequestError};
-use crate::types::Password;
 
 /// Longer tokens are refused unread.
 const TOKEN_BYTES_MAX: usize = 16 << 10;

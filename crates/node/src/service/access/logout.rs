@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use kuberaft_core::kv::access::{AccessChange, LoginStamp, Logout, Principal};
 use tokio::time::Instant;
 
 use super::AccessOps;
 use crate::credentials::unix_seconds;
-use crate::kv::access::{AccessChange, LoginStamp, Logout, Principal};
 use crate::service::audit::{AuditLevel, Subject};
 use crate::service::permit::AuthMethod;
 use crate::service::{ErrorCode, Permit, RequestError};

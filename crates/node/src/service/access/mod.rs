@@ -9,6 +9,9 @@ mod logout;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use kuberaft_client::client::internal::ExposedClient;
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::access::{AccessError, Need, Principal};
 use tokio::time::Instant;
 
 use self::administrators::VerifyToken;
@@ -19,10 +22,7 @@ use super::local::LocalReplica;
 use super::meters::MeterOps;
 use super::proposals::ProposalOps;
 use super::{OpenTo, Permit, RequestError};
-use crate::client::internal::ExposedClient;
 use crate::credentials::{JwtSettings, Passwords, ServiceAccounts, TokenSigner, VerifiedTokens};
-use crate::kv::View;
-use crate::kv::access::{AccessError, Need, Principal};
 use crate::ledger::{ConnectionAccount, Holder, Ledger, Resource};
 
 /// How a node authenticates clients.

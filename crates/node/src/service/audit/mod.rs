@@ -8,19 +8,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
+use kuberaft_core::kv::Keys;
+use kuberaft_core::kv::access::{AccessError, Principal};
+use kuberaft_runtime::internal::driver::WriteOutcome;
+use kuberaft_types::types::Revision;
+pub use queue::AuditLog;
+pub(super) use subject::Subject;
 use tokio::time::{Instant, sleep};
 
 use self::subject::Fields;
 use super::local::LocalReplica;
 use super::permit::RouteNeed;
-use super::{ErrorCode, Permit, RequestError, RequestFailure};
-use crate::driver::WriteOutcome;
-use crate::kv::Keys;
-use crate::kv::access::{AccessError, Principal};
+use super::{ErrorCode, Permit, RequestError};
 use crate::ledger::{Holder, Resource};
-use crate::types::Revision;
-pub use queue::AuditLog;
-pub(super) use subject::Subject;
 
 /// The room in the queue that a request waits for. It is about what the writer frees at a time.
 const ROOM_BYTES: usize = 16 << 10;
@@ -194,7 +194,7 @@ impl AuditOps {
 
     /// Counts a refusal by access control, and returns its outcome.
     fn count_refusal(&self, error: &RequestError) -> Option<&'static str> {
-        let reason = match error.code() {
+        let reason = match error.code.general() {
             ErrorCode::Forbidden => "denied",
             ErrorCode::Unauthenticated => "unauthenticated",
             ErrorCode::NoSpace | ErrorCode::Overloaded | ErrorCode::TooLarge if error.is_denial() => {
@@ -216,7 +216,7 @@ impl AuditOps {
     ) {
         // The attempt has its own line.
         if let Err(RequestError {
-            failure: RequestFailure::Denied(AccessError::WrongPassword | AccessError::NoPassword),
+            code: ErrorCode::Denied(AccessError::WrongPassword | AccessError::NoPassword),
             ..
         }) = result
         {

@@ -6,9 +6,10 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use kuberaft_client::metrics::IntCounter;
+
 use super::AuditLevel;
 use crate::ledger::Share;
-use crate::metrics::IntCounter;
 
 /// Written with one call, so that a slow reader shows progress.
 const CHUNK_BYTES: usize = 16 << 10;

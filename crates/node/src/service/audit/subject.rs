@@ -5,13 +5,12 @@ use std::convert::Infallible;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use kuberaft_core::kv::access::{Requirement, Right, requirements};
+use kuberaft_core::kv::{Action, Keys, Submission, Txn, Work};
+use kuberaft_types::types::LeaseId;
 use ring::digest::{SHA256, digest};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
-
-use crate::kv::access::{Requirement, Right, requirements};
-use crate::kv::{Action, Keys, Submission, Txn, Work};
-use crate::types::LeaseId;
 
 /// Ranges that the line of a refused request shows. It counts the others.
 const RANGES_MAX: usize = 128;

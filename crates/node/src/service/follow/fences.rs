@@ -6,16 +6,16 @@ use std::time::Duration;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::{FollowHost, FollowSource};
 use kuberaft_backup::internal::foreign_fence;
+use kuberaft_core::kv::access::AccessError;
+use kuberaft_core::kv::follow::SourceLink;
+use kuberaft_core::kv::{Keys, RangeRequest, View};
+use kuberaft_runtime::internal::driver::WriteOutcome;
+use kuberaft_types::types::Revision;
 use tokio::time::{Instant, sleep};
 
 use super::forwarding::unavailable;
 use super::{FollowOps, Follower};
-use crate::driver::WriteOutcome;
-use crate::kv::access::AccessError;
-use crate::kv::follow::SourceLink;
-use crate::kv::{Keys, RangeRequest, View};
 use crate::service::RequestError;
-use crate::types::Revision;
 
 const FENCE_INTERVAL: Duration = Duration::from_secs(2);
 

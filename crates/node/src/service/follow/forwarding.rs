@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use kuberaft_backup::follow::ports::{Call, FollowHost, FollowSource};
 use kuberaft_backup::follow::{FollowError, RequestKind, catch_up, route};
-use tokio::time::{Instant, timeout_at};
-
-use super::{FollowOps, Follower};
-use crate::driver::{StoreGuard, WriteOutcome};
-use crate::kv::access::AccessError;
-use crate::kv::follow::{FollowChange, FollowPhase, is_provisional};
-use crate::kv::internal::{StateMachine, StateRecord};
-use crate::kv::{
+use kuberaft_core::kv::access::AccessError;
+use kuberaft_core::kv::follow::{FollowChange, FollowPhase, is_provisional};
+use kuberaft_core::kv::internal::{StateMachine, StateRecord};
+use kuberaft_core::kv::{
     Action, Command, IdempotencyKey, Lease, LeaseRecord, Op, OpResult, Row, Store, Submission, Txn,
     TxnResult, View, Work,
 };
+use kuberaft_runtime::internal::driver::{StoreGuard, WriteOutcome};
+use kuberaft_types::types::{Consistency, LeaseId, LogIndex, Revision};
+use tokio::time::{Instant, timeout_at};
+
+use super::{FollowOps, Follower};
 use crate::service::random::random_id;
-use crate::service::{ErrorCode, Permit, RequestError, RequestFailure};
+use crate::service::{ErrorCode, Permit, RequestError};
 use crate::source::{SourceConnection, SourceKind};
 use crate::traffic::RequestStage;
-use crate::types::{Consistency, LeaseId, LogIndex, Revision};
 
 /// How long a write that has succeeded waits to come back through the watch.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,11 +27,7 @@ pub(in crate::service) const NO_FLAG: &str =
     "this cluster follows another one, but this member was started without --follow";
 
 pub(super) fn unavailable(detail: String, outcome: WriteOutcome) -> RequestError {
-    RequestError {
-        failure: RequestFailure::Source,
-        outcome,
-        ..RequestError::new(ErrorCode::NoQuorum, detail)
-    }
+    RequestError { outcome, ..RequestError::new(ErrorCode::Source, detail) }
 }
 
 /// Runs a routed request within its deadline.
@@ -40,7 +36,7 @@ async fn bounded<T>(kind: RequestKind, deadline: Instant, call: impl Call<T>) ->
     let late = "the deadline has passed, because the source is slow or this cluster lags: see `kuberaft follow status`";
     let result = timeout_at(deadline, call).await.map_err(|_| unavailable(late.into(), outcome))?;
     result.map_err(|error| match error {
-        FollowError::Refused(crate::kv::TxnError::QuotaExceeded) => RequestError::new(
+        FollowError::Refused(kuberaft_core::kv::TxnError::QuotaExceeded) => RequestError::new(
             ErrorCode::NoSpace,
             "the source has no room: its quota, a tenant's quota or its disk is full",
         ),
@@ -245,10 +241,10 @@ impl FollowOps {
             self.proposals.propose(permit, self.proposals.bounded(permit, claim.encode()), deadline).await;
         permit.trace.enter(RequestStage::Source);
         match claimed {
-            Err(error) if error.code() == ErrorCode::IdempotencyConflict => {
+            Err(error) if error.code == ErrorCode::IdempotencyConflict => {
                 let detail = "a write with this idempotency key was already forwarded to the source, which does not remember its outcome";
                 Err(RequestError {
-                    failure: RequestFailure::Forwarded,
+                    code: ErrorCode::Forwarded,
                     retry_after: None,
                     ..unavailable(detail.into(), WriteOutcome::Unknown)
                 })

@@ -8,20 +8,19 @@ use futures_util::future::BoxFuture;
 use kuberaft_backup::follow::ports::{FollowEvent, FollowHost, FollowSource, SourceHash};
 use kuberaft_backup::follow::{FollowError, FollowTask};
 use kuberaft_backup::internal::{FollowExtras, etcd_hash};
+use kuberaft_core::kv::access::{AccessChange, AccessError, Principal};
+use kuberaft_core::kv::follow::{FollowChange, FollowState, FollowStep};
+use kuberaft_core::kv::internal::{ABRIDGED_LEVEL, AbridgedRevision, SubmitError};
+use kuberaft_core::kv::{Submission, View, Work};
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::internal::driver::{Handle, Refusal, WriteSource};
+use kuberaft_types::types::{ClusterId, Revision};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::driver::internal::InternalHandle;
-use crate::driver::{Handle, Refusal, WriteSource};
-use crate::kv::access::{AccessChange, AccessError, Principal};
-use crate::kv::follow::{FollowChange, FollowState, FollowStep};
-use crate::kv::internal::{ABRIDGED_LEVEL, AbridgedRevision, SubmitError};
-use crate::kv::{Submission, View, Work};
 use crate::service::RequestError;
 use crate::service::proposals::compression::{compressed, may_compress};
-use crate::service::rule_settings::RuleSettings;
 use crate::source::{SourceClient, SourceConnection, SourceKind};
-use crate::types::{ClusterId, Revision};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,7 +28,7 @@ pub(in crate::service) struct Follower {
     pub(super) replica: Handle,
     pub(in crate::service) source: Arc<SourceClient>,
     is_interval_set: bool,
-    rules: RuleSettings,
+    compresses: bool,
     /// The ID of somebody else's fence at the source.
     pub(super) source_fence: Mutex<Option<u64>>,
     /// The origin of [`FollowHost::now`].
@@ -53,13 +52,13 @@ impl Follower {
         replica: Handle,
         source: Arc<SourceClient>,
         is_interval_set: bool,
-        rules: RuleSettings,
+        compresses: bool,
     ) -> Self {
         Self {
             replica,
             source,
             is_interval_set,
-            rules,
+            compresses,
             source_fence: Mutex::default(),
             started: Instant::now(),
             progress: Mutex::default(),
@@ -92,7 +91,7 @@ impl Follower {
         let mut entry =
             Submission { principal: Some(Principal::Member), shown: Vec::new(), work: Work::Access(change) }
                 .encode();
-        if may_compress(&self.rules, &self.replica, &entry) {
+        if may_compress(self.compresses, &self.replica, &entry) {
             entry = compressed(entry).await;
         }
         match self.replica.submit(WriteSource::System, entry, TIMEOUT).await.map_err(delayed)? {

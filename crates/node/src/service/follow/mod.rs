@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use kuberaft_backup::follow::ports::FollowHost;
 use kuberaft_backup::internal::lead_with;
+use kuberaft_runtime::internal::driver::Handle;
 use tokio::time::sleep;
 
 pub(super) use self::host::Follower;
 pub(crate) use self::status::MemberFollowing;
 use super::local::LocalReplica;
 use super::proposals::ProposalOps;
-use crate::driver::Handle;
 use crate::source::SourceClient;
 
 /// A new leader resumes within this time.
@@ -34,7 +34,8 @@ impl FollowOps {
     ///
     /// Unless `is_interval_set`, the time between two comparisons of hashes grows with the store.
     pub fn set_source(&self, replica: Handle, source: Arc<SourceClient>, is_interval_set: bool) {
-        self.follower.get_or_init(|| Follower::new(replica, source, is_interval_set, self.local.rules));
+        self.follower
+            .get_or_init(|| Follower::new(replica, source, is_interval_set, self.local.settings.compresses));
     }
 
     /// Follows whenever this member leads. Returns only if the cluster turns out to have data of its own, so that `--follow` is wrong.
@@ -48,7 +49,7 @@ impl FollowOps {
         while follower.barrier().await.is_err() {
             sleep(POLL_INTERVAL).await;
         }
-        if follower.state() == crate::kv::follow::FollowState::default() {
+        if follower.state() == kuberaft_core::kv::follow::FollowState::default() {
             return;
         }
         futures_util::future::join(lead_when_elected(follower), follower.watch_fences()).await;

@@ -5,17 +5,17 @@ use std::sync::PoisonError;
 
 use kuberaft_backup::follow::ports::FollowHost;
 use kuberaft_backup::follow::{FollowError, FollowTask};
+use kuberaft_client::client::wire::{FollowReport, FollowStage};
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::follow::{FollowFault, FollowPhase, FollowState};
+use kuberaft_core::kv::internal::time_of_revision;
+use kuberaft_runtime::internal::driver::unix_ms;
+use kuberaft_types::types::{LeaseId, Revision};
 use serde::{Deserialize, Serialize};
 
 use super::fences::left_fence;
 use super::forwarding::NO_FLAG;
 use super::{FollowOps, Follower};
-use crate::client::wire::{FollowReport, FollowStage};
-use crate::driver::unix_ms;
-use crate::kv::View;
-use crate::kv::follow::{FollowFault, FollowPhase, FollowState};
-use crate::kv::internal::time_of_revision;
-use crate::types::{LeaseId, Revision};
 
 /// An idle API server writes every 10 s.
 const RECENT_SECONDS: u64 = 30;

@@ -1,9 +1,10 @@
 //! Alarms: what keeps clients from writing until there is more space.
 
+use kuberaft_client::client::wire::FollowStage;
+use kuberaft_core::kv::access::AccessError;
+use kuberaft_runtime::internal::driver::StoreSummary;
+
 use super::HealthOps;
-use crate::client::wire::FollowStage;
-use crate::driver::StoreSummary;
-use crate::kv::access::AccessError;
 use crate::service::ReasonCode;
 use crate::service::local::space::{RAISED, quotas};
 

@@ -2,17 +2,17 @@
 
 use std::sync::atomic::Ordering;
 
+use kuberaft_client::client::internal::QuotaUsage;
+use kuberaft_client::tls::internal::certificate_expiries;
 use kuberaft_core::internal::{Condition, FindingCode, ReplicaFacts, Survey, condition_of};
+use kuberaft_core::kv::internal::{FOOTPRINT_LEVEL, tenants_near_quota};
+use kuberaft_runtime::internal::driver::internal::{SupervisedReplica, replica_facts};
+use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus, unix_ms};
 use kuberaft_types::internal::HealthReport;
+use kuberaft_types::types::NodeId;
 
 use super::HealthOps;
-use crate::client::internal::QuotaUsage;
-use crate::driver::internal::{SupervisedReplica, replica_facts};
-use crate::driver::{Handle, ReplicaStatus, unix_ms};
-use crate::kv::internal::{FOOTPRINT_LEVEL, tenants_near_quota};
 use crate::service::local::space::{coming_excess, quotas};
-use crate::tls::internal::certificate_expiries;
-use crate::types::NodeId;
 
 /// As in the alerts.
 const NEAR_QUOTA_PERCENT: u64 = 80;

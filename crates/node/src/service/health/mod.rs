@@ -8,6 +8,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kuberaft_core::internal::{CodedReason, Currency, Obstacle, ReadinessFacts, STALENESS_MAX, obstacles};
+use kuberaft_core::kv::access::AccessError;
+use kuberaft_runtime::internal::driver::internal::replica_facts;
+use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::access::AccessOps;
@@ -15,10 +18,7 @@ use super::follow::FollowOps;
 use super::local::LocalReplica;
 use super::local::lifecycle::{POLL_INTERVAL, not_yet};
 use super::maintenance::MaintenanceOps;
-use super::{ErrorCode, RequestError, RequestFailure};
-use crate::driver::internal::replica_facts;
-use crate::driver::{Handle, ReplicaStatus};
-use crate::kv::access::AccessError;
+use super::{ErrorCode, RequestError};
 
 /// An ordinary election is over by then.
 const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
@@ -58,8 +58,7 @@ impl HealthOps {
         let is_behind = self.local.oversight.staleness().is_some_and(|age| age > STALENESS_MAX)
             && !self.reasons_where(None, |obstacle| *obstacle == Obstacle::Behind).is_empty();
         if is_behind {
-            let error = RequestError::new(ErrorCode::NoLeader, Obstacle::Behind.to_string());
-            return Err(RequestError { failure: RequestFailure::Unfit, ..error });
+            return Err(RequestError::new(ErrorCode::Unfit, Obstacle::Behind.to_string()));
         }
         Ok(())
     }

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use kuberaft_backup::internal::rfc3339;
+use kuberaft_client::client::internal::{ChangePage, ChangesFrom, KeyChange};
+use kuberaft_client::client::wire::Text;
+use kuberaft_core::kv::internal::{changes_after, time_of_revision};
+use kuberaft_core::kv::{Keys, RowChange, View};
+use kuberaft_types::types::{Consistency, Revision};
 use tokio::time::Instant;
 
 use super::KeyOps;
 use super::history::{check_not_lost, compacted};
-use crate::client::internal::{ChangePage, ChangesFrom, KeyChange};
-use crate::client::wire::Text;
-use crate::kv::internal::{changes_after, time_of_revision};
-use crate::kv::{Keys, RowChange, View};
 use crate::service::{ErrorCode, Permit, RequestError};
-use crate::types::{Consistency, Revision};
 
 /// A page may end inside a revision: one delete can have a million keys.
 const PAGE_CHANGES: usize = 5_000;

@@ -3,12 +3,12 @@
 //! The index counts a folder and skips it in logarithmic time. Only its size needs a scan, so that work has a limit.
 
 use bytes::Bytes;
+use kuberaft_core::kv::{Keys, RangeRequest, Row, View};
+use kuberaft_types::types::{Consistency, Revision};
 use tokio::time::Instant;
 
 use super::KeyOps;
-use crate::kv::{Keys, RangeRequest, Row, View};
 use crate::service::{Permit, RequestError};
-use crate::types::{Consistency, Revision};
 
 /// Rows that one listing may scan for sizes: a few tenths of a second.
 const SCANNED_ROWS_MAX: u64 = 2_000_000;
@@ -141,9 +141,10 @@ fn after(row: &Row) -> Bytes {
 mod tests {
     use std::time::Duration;
 
+    use kuberaft_core::kv::{Condition, Txn};
+    use kuberaft_runtime::internal::driver::MemoryReplica;
+
     use super::*;
-    use crate::driver::MemoryReplica;
-    use crate::kv::{Condition, Txn};
     use crate::service::{Service, ServiceSettings};
 
     #[tokio::test]
@@ -153,9 +154,9 @@ mod tests {
         let deadline = Instant::now() + Duration::from_hours(1);
         for key in ["a/1", "a/2", "b/1", "b/2", "c/1"] {
             let put = Txn::put(key.into(), "v".into(), Condition::Always);
-            service.keys().write(&Permit::default(), put.into(), deadline).await.unwrap();
+            service.keys.write(&Permit::default(), put.into(), deadline).await.unwrap();
         }
-        let view = service.local().loaded_store(deadline).await.unwrap().view();
+        let view = service.local.loaded_store(deadline).await.unwrap().view();
         let page = |is_cancelled| {
             FolderScan { view: &view, depth: 1, rows_left: 3, is_cancelled }.page(b"", Bytes::new(), 9)
         };

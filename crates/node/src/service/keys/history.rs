@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_backup::internal::rfc3339;
+use kuberaft_core::kv::access::Need;
+use kuberaft_core::kv::internal::{TimeError, WallTime, changes_after, revision_at, time_of_revision};
+use kuberaft_core::kv::{Keys, RevisionError, Row, RowChange, View};
+use kuberaft_runtime::internal::driver::internal::wall_time;
+use kuberaft_types::types::{Consistency, Revision};
 use tokio::time::Instant;
 
 use super::KeyOps;
-use crate::driver::internal::wall_time;
-use crate::kv::access::Need;
-use crate::kv::internal::{TimeError, WallTime, changes_after, revision_at, time_of_revision};
-use crate::kv::{Keys, RevisionError, Row, RowChange, View};
 use crate::service::{ErrorCode, Permit, RequestError};
-use crate::types::{Consistency, Revision};
 
 /// A page ends with the revision that makes its changes this many, or their values this long.
 const PAGE_CHANGES: usize = 1_000;

@@ -1,12 +1,12 @@
 //! Runs reads that scan many rows on other threads, so that the I/O threads keep serving.
 
+use kuberaft_runtime::internal::time_slice::in_background;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
 use crate::ledger::{Budget, Holder};
 use crate::service::{ErrorCode, RequestError};
-use crate::time_slice::in_background;
 
 /// Runs `read` on one of the `threads`, for which it counts as `weight`, and returns its result, or an error at `deadline`.
 ///
@@ -64,7 +64,7 @@ mod tests {
         let error = run((&threads, 1), &holder, Instant::now() + Duration::from_millis(20), endless)
             .await
             .unwrap_err();
-        assert_eq!(error.code(), ErrorCode::Timeout);
+        assert_eq!(error.code, ErrorCode::Timeout);
         assert_eq!(
             run((&threads, 1), &holder, Instant::now() + Duration::from_hours(1), |_| Some(7)).await.unwrap(),
             7

@@ -11,6 +11,14 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_core::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
+use kuberaft_core::kv::internal::KEPT_BYTES_MAX;
+use kuberaft_core::kv::{
+    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
+    TxnLimits, TxnResult, View, Work,
+};
+use kuberaft_runtime::internal::driver::StoreGuard;
+use kuberaft_types::types::{Consistency, Revision, SMALL_REQUEST_BYTES};
 use tokio::time::Instant;
 
 use self::history::check_retained;
@@ -24,17 +32,9 @@ use super::local::stale::latest_revision;
 use super::meters::MeterOps;
 use super::proposals::ProposalOps;
 use super::proposals::compression::{compressed, may_compress};
-use super::{ErrorCode, Permit, RequestError, RequestFailure};
-use crate::driver::StoreGuard;
-use crate::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
-use crate::kv::internal::KEPT_BYTES_MAX;
-use crate::kv::{
-    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
-    TxnLimits, TxnResult, View, Work,
-};
+use super::{ErrorCode, Permit, RequestError};
 use crate::ledger::{Resource, Share};
 use crate::traffic::{RequestStage, scanned_rows};
-use crate::types::{Consistency, Revision, SMALL_REQUEST_BYTES};
 
 /// A response of this size is built in less time than it takes to hand it to another thread and back.
 const INLINE_BYTES_MAX: usize = 64 << 10;
@@ -125,7 +125,11 @@ impl KeyOps {
             permit.trace.enter(RequestStage::Source);
             forwarding.await
         } else {
-            if self.local.handle().is_ok_and(|replica| may_compress(&self.local.rules, replica, &encoded)) {
+            if self
+                .local
+                .handle()
+                .is_ok_and(|replica| may_compress(self.local.settings.compresses, replica, &encoded))
+            {
                 encoded = Box::pin(compressed(encoded)).await;
             }
             encoded = self.proposals.bounded(permit, encoded);
@@ -169,7 +173,7 @@ impl KeyOps {
         let view = self.local.handle().ok().and_then(|replica| Some(replica.store()?.view()));
         if let (Some(submission), Some(view)) = (&submission, &view) {
             refusal = refusal.naming_permission(|| missing_for(view, &permit.principal, submission));
-            if refusal.failure == RequestFailure::Denied(AccessError::OverQuota)
+            if refusal.code == ErrorCode::Denied(AccessError::OverQuota)
                 && let Some(quotas) = quotas_of(view, submission)
             {
                 refusal.detail = format!("{refusal} ({quotas})").into();
@@ -234,7 +238,7 @@ impl KeyOps {
     fn check_txn(&self, txn: &Txn) -> Result<(), RequestError> {
         let (key_bytes, value_bytes) =
             (self.local.settings.key_bytes_max, self.local.settings.value_bytes_max);
-        let ops = self.local.rules.txn_ops_max;
+        let ops = self.local.settings.txn_ops_max;
         let limits = TxnLimits { ops, key_bytes, value_bytes };
         txn.check(&limits).map_err(|error| match error {
             ShapeError::LongKey => RequestError::too_large("key", key_bytes),

@@ -5,16 +5,16 @@ use std::collections::{BinaryHeap, HashMap};
 use std::hash::BuildHasher;
 
 use bytes::Bytes;
+use kuberaft_client::client::internal::{SizeReport, SizeRow};
+use kuberaft_client::client::wire::Text;
+use kuberaft_core::kv::internal::{changes_after, current_rows};
+use kuberaft_core::kv::{Keys, Row, View};
 use kuberaft_types::internal::key_group;
+use kuberaft_types::types::Consistency;
 use tokio::time::Instant;
 
 use super::KeyOps;
-use crate::client::internal::{SizeReport, SizeRow};
-use crate::client::wire::Text;
-use crate::kv::internal::{changes_after, current_rows};
-use crate::kv::{Keys, Row, View};
 use crate::service::{Permit, RequestError};
-use crate::types::Consistency;
 
 /// Rows that are read between two checks for cancellation.
 const BATCH_ROWS: usize = 4_096;

@@ -1,32 +1,32 @@
 //! Loads the values of a response. An I/O thread takes those that are cached, and never waits for the disk.
 
 use kuberaft_core::internal::Ailment;
+use kuberaft_core::kv::access::Principal;
+use kuberaft_core::kv::internal::{Caching, StateMachine, ValueError, load_rows};
+use kuberaft_core::kv::{Command, Row, Store, Submission, Txn, Work};
+use kuberaft_types::types::LogTime;
 use tokio::time::Instant;
 
 use super::{KeyOps, long_reads};
-use crate::kv::access::Principal;
-use crate::kv::internal::{Caching, StateMachine, ValueError, load_rows};
-use crate::kv::{Command, Row, Store, Submission, Txn, Work};
 use crate::ledger::Resource;
-use crate::service::{ErrorCode, Permit, RequestError, RequestFailure};
-use crate::types::LogTime;
+use crate::service::{ErrorCode, Permit, RequestError};
 
 impl From<ValueError> for RequestError {
     fn from(error: ValueError) -> Self {
         // The path is for the operator, who finds it in the log.
         let detail = format!("this member cannot read a value from its disk: {}", error.what);
-        Self { failure: RequestFailure::Unreadable, ..Self::new(ErrorCode::Timeout, detail) }
+        Self::new(ErrorCode::Unreadable, detail)
     }
 }
 
 impl RequestError {
     /// This failure of a response, for a request that may have changed something.
     pub(crate) fn after_write(self) -> Self {
-        if self.failure != RequestFailure::Unreadable {
+        if self.code != ErrorCode::Unreadable {
             return Self::unanswered();
         }
         Self {
-            outcome: crate::driver::WriteOutcome::Unknown,
+            outcome: kuberaft_runtime::internal::driver::WriteOutcome::Unknown,
             detail: format!("the request was carried out, but {self}").into(),
             ..self
         }
@@ -85,8 +85,7 @@ impl KeyOps {
         }
         if self.local.oversight.state().remedies.unfit == Some(Ailment::ReadsStalled) {
             // Each further read would hold a thread until the disk is back.
-            let error = RequestError::new(ErrorCode::Timeout, Ailment::ReadsStalled.as_reason());
-            return Err(RequestError { failure: RequestFailure::Unreadable, ..error });
+            return Err(RequestError::new(ErrorCode::Unreadable, Ailment::ReadsStalled.as_reason()));
         }
         let mut cold: Vec<Row> = rows.iter().map(|row| Row::clone(row)).collect();
         let payer = self.meters.payer(permit);

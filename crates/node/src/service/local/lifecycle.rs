@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use kuberaft_core::internal::Obstacle;
+use kuberaft_core::membership::internal::awaits_promotion;
+use kuberaft_runtime::internal::driver::Handle;
 use tokio::time::{Instant, sleep};
 
 use super::LocalReplica;
 use super::reads::read_refused;
-use crate::driver::Handle;
 use crate::ledger::{Holder, Resource};
-use crate::membership::internal::awaits_promotion;
 use crate::service::time::left;
 use crate::service::{ErrorCode, RequestError};
 
@@ -83,7 +83,7 @@ impl LocalReplica {
 
     /// Returns whether calls of etcd's API must wait for `HealthOps::await_start`.
     pub(crate) fn is_starting(&self) -> bool {
-        self.rules.waits_until_ready && !*self.state.has_started.borrow()
+        self.settings.waits_until_ready && !*self.state.has_started.borrow()
     }
 
     /// Lets the calls of etcd's API proceed that wait for the node's start.

@@ -7,16 +7,15 @@ pub(super) mod stale;
 
 use std::sync::{Arc, OnceLock};
 
+use kuberaft_client::metrics::Metrics;
+use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_types::types::{FeatureLevel, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::oversight::Oversight;
-use super::rule_settings::RuleSettings;
 use super::{ErrorCode, RequestError, ServiceSettings};
-use crate::driver::Handle;
 use crate::ledger::{Budget, Ledger, Resource};
-use crate::metrics::Metrics;
-use crate::types::{FeatureLevel, NodeId};
 
 /// What clients are told of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +33,6 @@ pub type MemberLookup = Arc<dyn Fn(NodeId) -> Option<MemberAddress> + Send + Syn
 pub struct LocalReplica {
     pub(super) node: MemberAddress,
     pub(super) settings: ServiceSettings,
-    pub(super) rules: RuleSettings,
     pub(super) metrics: Metrics,
     pub(super) ledger: Arc<Ledger>,
     pub(super) oversight: Arc<Oversight>,

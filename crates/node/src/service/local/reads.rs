@@ -1,13 +1,13 @@
 //! The read barrier, and the view of the store.
 
 use kuberaft_core::internal::LOADING;
+use kuberaft_runtime::internal::driver::{Handle, Refusal, StoreGuard, WriteOutcome};
+use kuberaft_types::types::Consistency;
 use tokio::time::{Instant, timeout_at};
 
 use super::LocalReplica;
-use crate::driver::{Handle, Refusal, StoreGuard, WriteOutcome};
 use crate::service::time::left;
 use crate::service::{ErrorCode, RequestError};
-use crate::types::Consistency;
 
 /// After this time etcd repeats its request for a read index.
 const SLOW_READ_INDEX: std::time::Duration = std::time::Duration::from_millis(500);

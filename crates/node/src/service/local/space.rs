@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use kuberaft_client::client::internal::QuotaUsage;
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::internal::lease_bytes;
+
 use super::LocalReplica;
-use crate::client::internal::QuotaUsage;
-use crate::kv::View;
-use crate::kv::internal::lease_bytes;
 
 /// Why writes are refused while an alarm that a client raised stands.
 pub(in crate::service) const RAISED: &str = "an administrator has raised the alarm NOSPACE: nothing can be added until `etcdctl alarm disarm` clears it";

@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
+use kuberaft_core::kv::{Op, Txn};
+use kuberaft_runtime::internal::driver::RoleName;
+use kuberaft_types::types::Revision;
 use tokio::time::Instant;
 
 use super::LocalReplica;
-use crate::driver::RoleName;
-use crate::kv::{Op, Txn};
 use crate::service::time::left;
-use crate::types::Revision;
 
 /// A stale read must not depend on the leader, so it goes on after this time.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);

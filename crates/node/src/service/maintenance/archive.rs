@@ -6,16 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use kuberaft_core::internal::{ArchiveId, ArchiveNews, News};
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::internal::driver::unix_ms;
+use kuberaft_types::types::{ClusterId, LogIndex};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::MaintenanceOps;
-use crate::driver::internal::InternalHandle;
-use crate::driver::unix_ms;
 use crate::service::local::reads::read_refused;
 use crate::service::time::left;
 use crate::service::{Permit, RequestError};
-use crate::types::{ClusterId, LogIndex};
 
 /// The pause between two pages once the reader has caught up. Empty pages tell it that the member is in touch.
 const PAGE_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 
+use kuberaft_core::kv::View;
+use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_types::types::Revision;
 use tokio::sync::watch;
 
 use super::MaintenanceOps;
-use crate::driver::Handle;
-use crate::driver::internal::InternalHandle;
-use crate::kv::View;
-use crate::time_slice::in_background;
-use crate::types::Revision;
 
 /// Compactions whose hashes are kept, as in etcd.
 const HASHES_MAX: usize = 10;
@@ -73,7 +73,7 @@ impl CompactionHashes {
 }
 
 impl MaintenanceOps {
-    /// Sets how compactions are hashed if [`RuleSettings::hashes_compactions`](crate::service::RuleSettings) asks for it.
+    /// Sets how compactions are hashed if [`ServiceSettings::hashes_compactions`](crate::service::ServiceSettings) asks for it.
     pub(crate) fn hash_compactions_with(&self, hash_state: HashState) {
         let _ = self.state.hashes.hash_state.set(hash_state);
         self.follow_compactions();
@@ -82,7 +82,7 @@ impl MaintenanceOps {
     /// Does nothing until both the hash function and the replica are there.
     pub(in crate::service) fn follow_compactions(&self) {
         if let (true, Some(hash_state), Ok(replica)) =
-            (self.local.rules.hashes_compactions, self.state.hashes.hash_state.get(), self.local.handle())
+            (self.local.settings.hashes_compactions, self.state.hashes.hash_state.get(), self.local.handle())
         {
             self.state.hashes.follow(replica, *hash_state);
         }
@@ -109,7 +109,8 @@ mod tests {
                 ENDED.wait_timeout_while(HAS_ENDED.lock().unwrap(), patience, |ended| !*ended).unwrap();
             has_ended.then_some(7)
         };
-        runtime().block_on(async { hashes.begin(crate::kv::Store::default().view(), Revision(1), held) });
+        runtime()
+            .block_on(async { hashes.begin(kuberaft_core::kv::Store::default().view(), Revision(1), held) });
         *HAS_ENDED.lock().unwrap() = true;
         ENDED.notify_all();
         assert_eq!(runtime().block_on(hashes.of(Revision(1))), Some((7, Revision(0))));

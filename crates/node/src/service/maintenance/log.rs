@@ -1,16 +1,16 @@
 //! Reads pages of this node's log.
 
+use kuberaft_core::kv::Command;
+use kuberaft_core::kv::access::{ACCESS_LEVEL, Principal};
+use kuberaft_core::kv::internal::without_time;
+use kuberaft_runtime::internal::driver::{Entry, LogPage, Payload};
+use kuberaft_types::types::LogIndex;
 use tokio::time::Instant;
 
 use super::MaintenanceOps;
-use crate::driver::{Entry, LogPage, Payload};
-use crate::kv::Command;
-use crate::kv::access::{ACCESS_LEVEL, Principal};
-use crate::kv::internal::without_time;
 use crate::service::local::reads::read_refused;
 use crate::service::time::left;
 use crate::service::{ErrorCode, Permit, RequestError};
-use crate::types::LogIndex;
 
 impl MaintenanceOps {
     /// At most `entries_max` entries of this node's log from `from` on.

@@ -12,6 +12,10 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::internal::driver::{NextEvent, Save, unix_ms};
+use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_types::types::{ClusterId, Consistency, Revision};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, oneshot};
@@ -29,13 +33,9 @@ use super::meters::MeterOps;
 use super::old_state::{Hold, OldState};
 use super::time::left;
 use super::{ErrorCode, Permit, RequestError};
-use crate::driver::internal::InternalHandle;
-use crate::driver::{NextEvent, Save, unix_ms};
 use crate::ledger::{Holder, Ledger, Resource};
 use crate::logging;
-use crate::time_slice::in_background;
 use crate::traffic::{Payer, thread_time};
-use crate::types::{ClusterId, Consistency, Revision};
 
 /// Pieces that wait for the client; one has up to 256 KiB, or is one large record.
 const PIECES_AHEAD: usize = 2;
@@ -90,7 +90,7 @@ pub(crate) struct MaintenanceOps {
     pub(super) access: Arc<AccessOps>,
     pub(super) following: Arc<FollowOps>,
     pub(super) old_state: Arc<OldState>,
-    pub(super) state: Arc<Upkeep>,
+    pub(crate) state: Arc<Upkeep>,
 }
 
 impl MaintenanceOps {
@@ -102,9 +102,9 @@ impl MaintenanceOps {
         logging::set_filter(level).map_err(|error| RequestError::new(ErrorCode::Invalid, error.to_string()))
     }
 
-    /// Returns [`RuleSettings::sends_local_snapshot`](crate::service::RuleSettings).
+    /// Returns [`ServiceSettings::sends_local_snapshot`](crate::service::ServiceSettings).
     pub(crate) fn sends_local_snapshot(&self) -> bool {
-        self.local.rules.sends_local_snapshot
+        self.local.settings.sends_local_snapshot
     }
 
     /// A snapshot, streamed while the cluster continues to serve.

@@ -161,7 +161,7 @@ mod tests {
         let fast = slots.take(&Holder::default(), HOUR, soon()).await.unwrap();
         let slow = slots.take(&Holder::default(), HOUR, soon()).await.unwrap();
         assert_eq!(
-            slots.take(&Holder::default(), HOUR, soon()).await.unwrap_err().code(),
+            slots.take(&Holder::default(), HOUR, soon()).await.unwrap_err().code,
             ErrorCode::Overloaded
         );
         drop(slow);

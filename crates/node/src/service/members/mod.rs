@@ -8,22 +8,21 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use kuberaft_runtime::internal::MemberUrls;
-use kuberaft_types::internal::{Backoff, shown_name};
-use tokio::time::{Instant, sleep};
-
-use super::local::{LocalReplica, MemberLookup, started};
-use super::rule_settings::ConnectedFor;
-use super::time::left;
-use super::{ErrorCode, RequestError};
-use crate::driver::{Configuration, Handle, NewMember, ReplicaStatus};
-use crate::membership::internal::{MemberSilence, replacement};
-use crate::membership::{
+use kuberaft_core::membership::internal::{MemberSilence, replacement};
+use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, Admission, ClusterView,
     JoinOrigin, JoinStep, PodCheck, RemovedBy, ToLeader, check_new_member, check_peer_addr, is_done, on_join,
     on_join_without_leader, removed_by, silent_before_replaced,
 };
-use crate::types::{FeatureLevel, LogIndex, NodeId};
+use kuberaft_runtime::internal::MemberUrls;
+use kuberaft_runtime::internal::driver::{Configuration, Handle, NewMember, ReplicaStatus};
+use kuberaft_types::internal::{Backoff, shown_name};
+use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId};
+use tokio::time::{Instant, sleep};
+
+use super::local::{LocalReplica, MemberLookup, started};
+use super::time::left;
+use super::{ErrorCode, RequestError};
 
 /// Changes that joining may take: the old node out, the new one in; once more if others change the members meanwhile.
 const JOIN_STEPS_MAX: usize = 4;
@@ -34,12 +33,8 @@ pub type HeardReports = BoxStream<'static, Result<String, MemberSilence>>;
 /// How other members are listened to.
 pub type ListenToMember = Arc<dyn Fn(NodeId) -> HeardReports + Send + Sync>;
 
-/// What this node knows of the members besides their configuration.
-pub(crate) struct Roster {
-    pub(super) directory: MemberLookup,
-    pub(crate) connected_for: Option<ConnectedFor>,
-    pub(crate) urls: MemberUrls,
-}
+/// For how long this node has been connected to a member, if it is.
+pub type ConnectedFor = Arc<dyn Fn(NodeId) -> Option<Duration> + Send + Sync>;
 
 /// The ways to the other members, once there is a replica.
 pub(super) struct MemberLinks {
@@ -72,8 +67,10 @@ pub struct JoinRules {
 /// Lists and changes members.
 pub struct MemberOps {
     pub(super) local: Arc<LocalReplica>,
-    pub(super) connected_for: Option<ConnectedFor>,
-    pub(super) state: Arc<OnceLock<MemberLinks>>,
+    pub(super) directory: MemberLookup,
+    pub(crate) connected_for: Option<ConnectedFor>,
+    pub(crate) urls: MemberUrls,
+    pub(super) state: OnceLock<MemberLinks>,
 }
 
 impl MemberOps {

@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
+use kuberaft_core::membership::{AdminError, AdminReason, AdminRequest, Reservation};
+use kuberaft_runtime::internal::driver::Change;
+use kuberaft_types::types::{LogIndex, NodeId};
 use tokio::time::Instant;
 
 use super::MemberOps;
-use crate::driver::Change;
-use crate::membership::{AdminError, AdminReason, AdminRequest, Reservation};
 use crate::service::RequestError;
 use crate::service::random::random_id;
-use crate::types::{LogIndex, NodeId};
 
 /// A change of members may take longer than other requests.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,7 +89,7 @@ impl MemberOps {
         };
         let is_up = |id| voters.contains_key(&id) && (id == status.node_id || connected_for(id).is_some());
         let is_majority = |count: usize, of: usize| count > of / 2;
-        let is_healthy = match (leaving, self.local.rules.settle_time) {
+        let is_healthy = match (leaving, self.local.settings.settle_time) {
             _ if voters.len() == 1 => true,
             (None, Some(time)) => is_majority(connected(time), voters.len() + 1),
             (Some(id), time) if is_up(id) => {

@@ -1,14 +1,14 @@
 //! Whether the last upgrade can be rolled back, and its finalization by an administrator.
 
+use kuberaft_client::client::internal::RollbackReport;
 use kuberaft_core::internal::Finalization;
+use kuberaft_core::membership::{AdminError, AdminReason, AdminRequest};
+use kuberaft_runtime::internal::driver::{Change, Configuration, Handle, ReplicaStatus};
+use kuberaft_types::types::{FeatureLevel, LogIndex};
 use tokio::time::Instant;
 
 use super::MemberOps;
-use crate::client::internal::RollbackReport;
-use crate::driver::{Change, Configuration, Handle, ReplicaStatus};
-use crate::membership::{AdminError, AdminReason, AdminRequest};
 use crate::service::RequestError;
-use crate::types::{FeatureLevel, LogIndex};
 
 /// The feature level of the previous release.
 const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel(11);

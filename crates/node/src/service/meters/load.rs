@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{Stream, stream};
+use kuberaft_client::client::internal::{MemberLatency, Percentiles};
+use kuberaft_client::metrics::Metrics;
+use kuberaft_runtime::internal::driver::{Handle, unix_ms};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::client::internal::{MemberLatency, Percentiles};
-use crate::driver::{Handle, unix_ms};
-use crate::metrics::Metrics;
 use crate::traffic::TRAFFIC_WINDOW;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
@@ -219,9 +219,9 @@ fn bound_us(bucket: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use futures_util::StreamExt;
+    use kuberaft_runtime::internal::driver::MemoryReplica;
 
     use super::*;
-    use crate::driver::MemoryReplica;
     use crate::service::{Service, ServiceSettings};
 
     #[test]
@@ -236,7 +236,7 @@ mod tests {
     #[tokio::test]
     async fn a_request_is_in_one_sample_and_a_late_reader_gets_the_last_five_minutes() {
         let (service, replica) = (Service::sample(ServiceSettings::default()), MemoryReplica::leader());
-        let load = &service.meters.load;
+        let load = &service.meters.state.load;
         let sample = || load.keep(load.take(&replica.handle, &service.metrics, SAMPLE_INTERVAL));
         let mut samples = Box::pin(load.samples());
         load.count(RequestClass::Read, Duration::from_micros(100), false);

@@ -26,7 +26,7 @@ pub(crate) struct Meters {
 /// Counts traffic and slow requests.
 pub(crate) struct MeterOps {
     pub(super) local: Arc<LocalReplica>,
-    pub(super) state: Arc<Meters>,
+    pub(crate) state: Arc<Meters>,
 }
 
 impl MeterOps {

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use kuberaft_client::client::internal::SlowRequest;
+use kuberaft_runtime::internal::driver::unix_ms;
 use tokio::time::Instant;
 
 use super::MeterOps;
-use crate::client::internal::SlowRequest;
-use crate::driver::unix_ms;
 use crate::service::explain::shown_keys;
 use crate::traffic::RequestNotes;
 

@@ -6,6 +6,12 @@ mod warnings;
 use std::sync::Arc;
 
 use kuberaft_backup::follow::MANUAL_FENCE;
+use kuberaft_client::client::wire::{FollowAction, FollowStage};
+use kuberaft_core::kv::access::{AccessChange, AccessError};
+use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowState, SourceLink};
+use kuberaft_core::membership::first_revision;
+use kuberaft_runtime::internal::driver::unix_ms;
+use kuberaft_types::types::Revision;
 use tokio::time::{Instant, timeout_at};
 
 use super::access::AccessOps;
@@ -18,13 +24,7 @@ use super::local::LocalReplica;
 use super::members::MemberOps;
 use super::random::random_id;
 use super::users::UserOps;
-use super::{Permit, RequestError, RequestFailure};
-use crate::client::wire::{FollowAction, FollowStage};
-use crate::driver::unix_ms;
-use crate::kv::access::{AccessChange, AccessError};
-use crate::kv::follow::{FollowChange, FollowFault, FollowState, SourceLink};
-use crate::membership::first_revision;
-use crate::types::Revision;
+use super::{ErrorCode, Permit, RequestError};
 
 /// Promotes, fences and describes a follower.
 pub(crate) struct PromotionOps {
@@ -101,7 +101,7 @@ impl PromotionOps {
         deadline: Instant,
     ) -> Result<(), RequestError> {
         match self.users.change(permit, AccessChange::Follow(change.into()), deadline).await {
-            Err(error) if error.failure == RequestFailure::Denied(AccessError::WrongPhase) => {
+            Err(error) if error.code == ErrorCode::Denied(AccessError::WrongPhase) => {
                 Err(RequestError::refused(
                     AccessError::WrongPhase,
                     obstacle(self.local.handle()?.access().access().follow()),

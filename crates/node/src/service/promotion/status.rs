@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
+use kuberaft_client::client::wire::{FollowReport, FollowStage};
+use kuberaft_core::kv::follow::FollowState;
+use kuberaft_types::types::NodeId;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::PromotionOps;
 use super::warnings::warnings_about_limits;
-use crate::client::wire::{FollowReport, FollowStage};
-use crate::kv::follow::FollowState;
 use crate::service::follow::status::{MemberFollowing, unforwarded};
 use crate::service::{Permit, RequestError};
-use crate::types::NodeId;
 
 /// A revision can arrive through the watch before the member that forwarded it has the response.
 const RESPONSE_TIME: Duration = Duration::from_millis(100);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use kuberaft_backup::follow::ports::FollowHost;
+use kuberaft_core::kv::{Keys, RangeRequest, Row, View};
 use kuberaft_types::internal::shown_key;
 use tokio::time::timeout;
 
-use crate::kv::{Keys, RangeRequest, Row, View};
 use crate::service::follow::Follower;
 use crate::source::SourceKind;
 

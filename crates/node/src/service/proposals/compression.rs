@@ -1,12 +1,10 @@
 //! Compresses the large values of a write, once, on the member that takes the request.
 
 use bytes::Bytes;
+use kuberaft_core::kv::Submission;
+use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, compress_entry};
+use kuberaft_runtime::internal::driver::Handle;
 use tokio::task::spawn_blocking;
-
-use crate::driver::Handle;
-use crate::kv::Submission;
-use crate::kv::internal::{COMPRESSION_LEVEL, compress_entry};
-use crate::service::rule_settings::RuleSettings;
 
 /// A smaller value gains too little for the attempt: a Kubernetes Lease of 500 bytes shrinks by a fifth.
 const VALUE_BYTES_MIN: usize = 1 << 10;
@@ -14,8 +12,8 @@ const VALUE_BYTES_MIN: usize = 1 << 10;
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// Returns whether an entry is worth passing to [`compressed`].
-pub(in crate::service) fn may_compress(rules: &RuleSettings, replica: &Handle, encoded: &Bytes) -> bool {
-    encoded.len() >= VALUE_BYTES_MIN && rules.compresses && replica.feature_level() >= COMPRESSION_LEVEL
+pub(in crate::service) fn may_compress(is_enabled: bool, replica: &Handle, encoded: &Bytes) -> bool {
+    encoded.len() >= VALUE_BYTES_MIN && is_enabled && replica.feature_level() >= COMPRESSION_LEVEL
 }
 
 /// Returns the entry to propose. It replaces `encoded`, and is no larger, so what the request is charged covers it.

@@ -1,14 +1,14 @@
 //! Tells users what they hold of leases and idempotency outcomes, and why apply has refused them more.
 
-use kuberaft_types::internal::shown_name;
-
-use super::ProposalOps;
-use crate::kv::access::{AccessError, Principal};
-use crate::kv::internal::{
+use kuberaft_core::kv::access::{AccessError, Principal};
+use kuberaft_core::kv::internal::{
     HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, PINNED_BYTES_MAX, SubmitError,
     leases_of_user, outcomes_of_user, pinned_of_user, user_named,
 };
-use crate::kv::{TxnError, View};
+use kuberaft_core::kv::{TxnError, View};
+use kuberaft_types::internal::shown_name;
+
+use super::ProposalOps;
 use crate::service::local::space::quotas;
 use crate::service::{ErrorCode, Permit, RequestError};
 

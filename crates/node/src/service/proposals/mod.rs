@@ -6,7 +6,13 @@ mod holdings;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_core::kv::access::{ACCESS_LEVEL, AccessChange, LOGOUT_LEVEL};
+use kuberaft_core::kv::internal::{BOUND_LEVEL, COMPRESSION_LEVEL, SubmitError, with_bound};
+use kuberaft_core::kv::{Command, Submission, TxnError, TxnResult, Work};
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::internal::driver::{Refusal, RefusalReason, WriteOutcome};
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::Revision;
 use tokio::time::{Instant, sleep};
 
 use self::compression::uncompressed;
@@ -15,13 +21,7 @@ use super::local::space::RAISED;
 use super::meters::MeterOps;
 use super::time::left;
 use super::{ErrorCode, Permit, RequestError};
-use crate::driver::internal::InternalHandle;
-use crate::driver::{Refusal, RefusalReason, WriteOutcome};
-use crate::kv::access::{ACCESS_LEVEL, AccessChange, LOGOUT_LEVEL};
-use crate::kv::internal::{BOUND_LEVEL, COMPRESSION_LEVEL, SubmitError, with_bound};
-use crate::kv::{Command, Submission, TxnError, TxnResult, Work};
 use crate::traffic::RequestStage;
-use crate::types::Revision;
 
 /// The largest entry that members from before feature level 3 accept.
 const EARLIER_ENTRY_BYTES_MAX: usize = 3 << 20;

@@ -11,7 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_core::kv::{
+    Command, Compare, CompareTarget, IdempotencyKey, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row,
+    Txn, TxnResult,
+};
+use kuberaft_runtime::internal::driver::WriteOutcome;
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::{LogIndex, Revision};
 
 #[cfg(not(feature = "fuzzing"))]
 use self::unchanged as still_own;
@@ -19,14 +25,8 @@ use super::holds::ClaimEntry;
 #[cfg(feature = "fuzzing")]
 use super::planted::still_own;
 use super::{QueueOps, queue};
-use crate::driver::WriteOutcome;
-use crate::kv::{
-    Command, Compare, CompareTarget, IdempotencyKey, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row,
-    Txn, TxnResult,
-};
 use crate::service::random::random_id;
-use crate::service::{ErrorCode, Permit, RequestError, RequestFailure};
-use crate::types::{LogIndex, Revision};
+use crate::service::{ErrorCode, Permit, RequestError};
 
 /// A member that is cut off tries to leave the queue for at least so long. After that, the place ends with its lease.
 const PATIENCE: Duration = Duration::from_hours(1);
@@ -101,7 +101,7 @@ impl Claim {
             self.pending.insert(PendingWrite { command: Command { action, idempotency_key }, bound });
         // With a bound, it does not compete for the room of pinned outcomes, which another client may have filled.
         let mut result = self.writer.write(&pending.command, Some(bound)).await;
-        if result.as_ref().is_err_and(|error| error.failure == RequestFailure::Forgotten) {
+        if result.as_ref().is_err_and(|error| error.code == ErrorCode::Forgotten) {
             // This was the first attempt, so nothing was forgotten.
             result = self.writer.write(&pending.command, None).await;
         }
@@ -192,10 +192,14 @@ impl KeyWriter {
                 Ok(result) => return Some(result),
                 Err(error) => error,
             };
-            let passes = error.failure != RequestFailure::Forwarded
-                && matches!(
-                    error.code(),
-                    ErrorCode::NoLeader | ErrorCode::NoQuorum | ErrorCode::Timeout | ErrorCode::Overloaded
+            let passes = error.code.needs_other_member()
+                || matches!(
+                    error.code.general(),
+                    ErrorCode::NoQuorum
+                        | ErrorCode::Timeout
+                        | ErrorCode::Overloaded
+                        | ErrorCode::Unreadable
+                        | ErrorCode::Source
                 );
             if !passes || *self.queues.local.state.draining.borrow() {
                 break;

@@ -18,12 +18,12 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use kuberaft_core::kv::View;
 use kuberaft_runtime::internal::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
+use kuberaft_types::types::Revision;
 use tokio::time::{sleep, timeout};
 
 use super::QueueOps;
-use crate::kv::View;
-use crate::types::Revision;
 
 /// A member that hangs delays a repeated call by this much.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);

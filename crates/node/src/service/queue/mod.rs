@@ -10,7 +10,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_core::kv::{
+    Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, RowChange, Sort, SortBy, Txn,
+};
 use kuberaft_runtime::internal::HeldKey;
+use kuberaft_types::types::{Consistency, LeaseId, Revision, RowRevision};
 
 use self::claim::Claim;
 use self::holds::Holds;
@@ -21,11 +25,7 @@ use super::leases::LeaseOps;
 use super::local::LocalReplica;
 use super::watch::{Watch, WatchOps};
 use super::{ErrorCode, Permit, RequestError};
-use crate::kv::{
-    Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, RowChange, Sort, SortBy, Txn,
-};
 use crate::ledger::Share;
-use crate::types::{Consistency, LeaseId, Revision, RowRevision};
 
 /// A client without a lease gets one that lives this long, in seconds, and is not renewed.
 const TTL_SECONDS: u64 = 60;
@@ -143,7 +143,7 @@ impl QueueOps {
                     }
                     match claim.take_over(row, put(value.clone()), oldest(name, 1)).await {
                         // A full store takes no write, but the key that is there can wait for its turn.
-                        Err(error) if error.code() == ErrorCode::NoSpace && !is_first => {
+                        Err(error) if error.code.general() == ErrorCode::NoSpace && !is_first => {
                             self.wait_for_turn(permit, name, row.create_revision()).await?;
                             None
                         }
@@ -244,7 +244,7 @@ impl QueueOps {
         match delivered.await {
             Ok(Some(delivery)) => Ok(delivery.changes.first().map(|change| change.row().clone())),
             Ok(None) => Err(QueueError::Stopped),
-            Err(error) if error.code() == ErrorCode::Compacted => Ok(None),
+            Err(error) if error.code == ErrorCode::Compacted => Ok(None),
             Err(error) => Err(error.into()),
         }
     }

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
+use kuberaft_core::kv::CompareTarget;
+
 use super::QueueOps;
 use super::claim::{self, Written};
-use crate::kv::CompareTarget;
 
 /// Makes a call that has ended delete its key, even if a later call relies on it.
 pub fn plant_leaving_by_creation(queues: &QueueOps) {

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::kv::Keys;
-use crate::kv::access::{Access, AccessChange, Permission, Role, TenantQuota, User};
+use kuberaft_core::kv::Keys;
+use kuberaft_core::kv::access::{Access, AccessChange, Permission, Role, TenantQuota, User};
+
 use crate::service::explain::shown_keys;
 
 /// A line for each user, role and quota that differs.

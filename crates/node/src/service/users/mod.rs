@@ -9,6 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_core::kv::access::{
+    Access, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
+};
+use kuberaft_core::kv::internal::user_named;
+use kuberaft_core::kv::{Keys, View};
+use kuberaft_types::types::{Consistency, Password, Revision};
 use tokio::time::Instant;
 
 use self::differences::{differences, effects};
@@ -18,13 +24,7 @@ use super::local::LocalReplica;
 use super::proposals::ProposalOps;
 use super::{ErrorCode, Permit, RequestError};
 use crate::credentials::is_bcrypt;
-use crate::kv::access::{
-    Access, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
-};
-use crate::kv::internal::user_named;
-use crate::kv::{Keys, View};
 use crate::traffic::Payer;
-use crate::types::{Consistency, Password, Revision};
 
 /// What a declaration may take for each password, in addition to the request timeout.
 const TIME_PER_PASSWORD: Duration = Duration::from_secs(1);

@@ -1,7 +1,8 @@
 //! What a release keeps of an earlier declaration.
 
+use kuberaft_core::kv::access::{DeclaredUser, Permission, Rights, TenantQuota};
+
 use super::*;
-use crate::kv::access::{DeclaredUser, Permission, Rights, TenantQuota};
 
 const OWNED: &str = "application:";
 

@@ -5,16 +5,16 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use kuberaft_core::kv::internal::{CompactedHistory, keep_compacted, release_compacted};
+use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_types::types;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{State, Watchers};
-use crate::driver::Handle;
-use crate::driver::internal::InternalHandle;
-use crate::kv::internal::{CompactedHistory, keep_compacted, release_compacted};
 use crate::service::old_state::{Hold, OldState};
-use crate::types;
 
 /// Between two checks of the old state. Its budget shrinks as the store grows.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

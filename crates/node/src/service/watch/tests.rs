@@ -3,22 +3,22 @@
 use std::thread;
 
 use futures_util::FutureExt;
+use kuberaft_core::kv::{Condition, Op, Txn};
+use kuberaft_runtime::internal::driver::MemoryReplica;
+use kuberaft_types::types;
 
 use super::*;
-use crate::driver::MemoryReplica;
-use crate::kv::{Condition, Op, Txn};
 use crate::service::{Service, ServiceSettings, TXN_OPS_MAX};
-use crate::types;
 
 #[tokio::test]
 async fn a_watcher_that_is_cancelled_while_it_is_woken_is_not_delivered_to() {
     let (service, replica) = (Service::sample(ServiceSettings::default()), MemoryReplica::leader());
     service.start_on(&replica);
-    let mut stream = service.watches().stream(Permit::default()).unwrap();
+    let mut stream = service.watches.stream(Permit::default()).unwrap();
     let id = stream.add_watcher(Keys::One("key".into()), None).unwrap();
     let put = Txn::put("key".into(), "value".into(), Condition::Always);
     service
-        .keys()
+        .keys
         .write(&Permit::default(), put.into(), Instant::now() + Duration::from_mins(1))
         .await
         .unwrap();
@@ -50,7 +50,7 @@ async fn watchers_of_a_large_revision_take_turns_and_others_do_not_wait() {
     let write = async |ops: Vec<Op>| {
         let txn = Txn { success: ops.into_iter().collect(), ..Txn::delete("".into(), Condition::Always) };
         let deadline = Instant::now() + Duration::from_mins(1);
-        service.keys().write(&Permit::default(), txn.into(), deadline).await.unwrap();
+        service.keys.write(&Permit::default(), txn.into(), deadline).await.unwrap();
     };
     let put = |key: &String| Op::Put {
         key: key.clone().into(),
@@ -62,7 +62,7 @@ async fn watchers_of_a_large_revision_take_turns_and_others_do_not_wait() {
         write(chunk.iter().map(put).collect()).await;
     }
     let watch = |prefix: &str, after| {
-        let stream = service.watches().stream(Permit::default()).unwrap();
+        let stream = service.watches.stream(Permit::default()).unwrap();
         Watch::new(stream, Keys::prefix(prefix.as_bytes()), after).unwrap()
     };
     let large = [(); 3].map(|()| watch("many/", None));

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 
 use kuberaft_core::membership::{AdminFuture, Administrator, RemovedBy};
-use kuberaft_node::driver::{Configuration, Member, MemoryReplica, PeerStatus};
-use kuberaft_node::service::{ServiceSettings, nobody};
+use kuberaft_node::service::{ServiceSettings, no_members};
+use kuberaft_runtime::internal::driver::{Configuration, Member, MemoryReplica, PeerStatus};
 use serde_json::json;
 
 use super::*;
@@ -57,7 +57,7 @@ impl Fake {
         let (service, replica) = (Service::sample(ServiceSettings::default()), MemoryReplica::leader());
         let (changes, hand_overs) = Default::default();
         let fake = Arc::new(Self { service, replica, changes, hand_overs });
-        fake.service.start(fake.replica.handle.clone(), Arc::clone(&fake) as _, nobody());
+        fake.service.serve_from(fake.replica.handle.clone(), Arc::clone(&fake) as _, no_members());
         fake.lead(voters, away);
         fake
     }

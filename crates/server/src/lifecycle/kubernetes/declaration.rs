@@ -9,9 +9,8 @@ use kuberaft_core::internal::FindingCode;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, Access, ROOT, ROTATION_LEVEL};
 use kuberaft_core::kv::internal::user_named;
 use kuberaft_node::api::http::desired_access;
-use kuberaft_node::driver::{Handle, RoleName};
-use kuberaft_node::service::internal::{oversight, parts};
 use kuberaft_node::service::{DesiredAccess, Service};
+use kuberaft_runtime::internal::driver::{Handle, RoleName};
 use kuberaft_types::internal::on_one_line;
 use kuberaft_types::types::Password;
 use tokio::time::{Instant, sleep};
@@ -63,7 +62,7 @@ impl Declarer {
         let mut due = Instant::now();
         let mut last_error = None;
         let set_failing = |is_failing: bool| {
-            oversight(&self.service).flag(FindingCode::AccessNotApplied, is_failing);
+            self.service.oversight.flag(FindingCode::AccessNotApplied, is_failing);
             self.service.metrics.auth_declaration_failing.set(is_failing.into());
         };
         loop {
@@ -197,11 +196,8 @@ impl Declarer {
         if self.replica.feature_level() >= ROTATION_LEVEL {
             desired.rotating = rotating;
         }
-        round.changes = parts(&self.service)
-            .users
-            .apply_declaration(&desired)
-            .await
-            .map_err(|error| error.to_string())?;
+        round.changes =
+            self.service.users.apply_declaration(&desired).await.map_err(|error| error.to_string())?;
         round.notes.is_new = false;
         round.notes.has_declared = !lists_nothing;
         round.errors.extend(unread.values().map(|error| format!("{error}; the rest is applied")));

@@ -21,11 +21,11 @@ use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminReason, InitialCluster, InitialMember, JoinOrigin, Permission, PodCheck,
     Workload, latch,
 };
-use kuberaft_node::driver::{Handle, NewMember};
 use kuberaft_node::service::OpenTo;
-use kuberaft_node::supervision::{Spawned, Tasks};
-use kuberaft_node::transport::{Surroundings, SurroundingsFuture};
 use kuberaft_replica::storage::Place;
+use kuberaft_runtime::internal::driver::{Handle, NewMember};
+use kuberaft_runtime::internal::supervision::{Spawned, Tasks};
+use kuberaft_runtime::internal::transport::{Surroundings, SurroundingsFuture};
 use kuberaft_types::types::ClusterId;
 pub use peer_secret::kept_secret;
 pub(super) use peer_secret::{PodSecret, write as write_private};

@@ -11,7 +11,6 @@ use std::time::Duration;
 use kuberaft_core::internal::{
     Diagnosis, DiskFault, EarlierStarts, Loss, RepairKind, RepairPlan, RepairRecord,
 };
-use kuberaft_node::driver::{ReplicaFailure, unix_ms};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::data_dir::internal::{
     DamageSigns, Examination, examine, is_read_error, is_state_error, record_repairs, recorded_repairs,
@@ -19,6 +18,7 @@ use kuberaft_replica::storage::data_dir::internal::{
 };
 use kuberaft_replica::storage::internal::disk_fault;
 use kuberaft_replica::storage::wal::Options;
+use kuberaft_runtime::internal::driver::{ReplicaFailure, unix_ms};
 use kuberaft_types::internal::Backoff;
 use tokio::task::spawn_blocking;
 

@@ -7,12 +7,12 @@ use futures_util::future::join_all;
 use kuberaft_core::internal::{
     RepairAction, RepairCase, RepairGuard, RepairKind, RepairRecord, Treatment, TreatmentStep,
 };
-use kuberaft_node::driver;
-use kuberaft_node::driver::unix_ms;
-use kuberaft_node::transport::Asker;
-use kuberaft_node::transport::internal::{Consultation, ask_for_change, consult};
 use kuberaft_replica::storage::data_dir::internal::DamagedData;
 use kuberaft_replica::storage::space::free_bytes;
+use kuberaft_runtime::internal::driver;
+use kuberaft_runtime::internal::driver::unix_ms;
+use kuberaft_runtime::internal::transport::Asker;
+use kuberaft_runtime::internal::transport::internal::{Consultation, ask_for_change, consult};
 use kuberaft_types::types::NodeId;
 use tokio::time::sleep;
 
@@ -47,7 +47,7 @@ pub(super) async fn run(
     let secret = PodSecret::wait(config, kubernetes.as_ref(), &node.metrics, &node.tasks, waits).await?;
     let (listed, pods) =
         (initial_cluster(config)?.and(&record.contacts), kubernetes.as_ref().map(Kubernetes::addresses));
-    let addresses = PeerAddresses::new(listed, &config.extras.listed_urls, node.directory.clone(), pods);
+    let addresses = PeerAddresses::new(listed, &config.ports.listed_urls, node.directory.clone(), pods);
     data.configuration.iter().for_each(|known| addresses.configure(known));
     let asker = Asker {
         local: &node.local(data.owner.node_id),
@@ -141,7 +141,7 @@ impl Replacing<'_> {
             self.record.note_contacts(&newest.log.configuration);
         }
         // A low disk takes entries again only well above its reserve, and the new log needs its segments at once.
-        let other_bytes = config.disk_reserve_bytes / 4 * 5 + 2 * u64::from(config.log_segment_bytes);
+        let other_bytes = config.driver.disk_reserve_bytes / 4 * 5 + 2 * u64::from(config.log_segment_bytes);
         let (root, listed) = (config.data_dir.clone(), initial_cluster(config)?);
         let case = RepairCase {
             node_id: local.node_id,

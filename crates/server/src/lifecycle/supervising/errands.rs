@@ -6,15 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_core::internal::{DiskBudget, Errand, News, RoomMeasure};
-use kuberaft_node::driver::internal::{InternalHandle, SupervisedReplica};
-use kuberaft_node::driver::{Change, Handle};
 use kuberaft_node::service::Service;
-use kuberaft_node::service::internal::parts;
 use kuberaft_replica::storage::data_dir::internal::{record_notes, record_repairs, state_bytes, works_again};
 use kuberaft_replica::storage::files::OsFiles;
 use kuberaft_replica::storage::internal::closed_segment_bytes;
 use kuberaft_replica::storage::space::free_bytes;
 use kuberaft_replica::storage::{StorageError, kept_aside};
+use kuberaft_runtime::internal::driver::internal::{InternalHandle, SupervisedReplica};
+use kuberaft_runtime::internal::driver::{Change, Handle};
 use kuberaft_types::internal::Finding;
 use kuberaft_types::types::NodeId;
 use tokio::runtime;
@@ -70,7 +69,7 @@ impl Errands {
             Errand::Probe => {
                 News::Probed(replica.read_barrier(PROBE_TIMEOUT).await.ok().map(|()| replica.applied_index()))
             }
-            Errand::Survey => News::Surveyed(parts(&self.service).health.survey_now()),
+            Errand::Survey => News::Surveyed(self.service.health.survey_now()),
             Errand::Verify => News::Verified(
                 self.blocking(|own| Ok(SupervisedReplica(&own.replica).verify())).await == Some(true),
             ),
@@ -124,11 +123,11 @@ impl Errands {
         let wal = root.join("data/wal");
         // A log on a disk of its own stands in the way of a snapshot only once that disk is short.
         let is_log_in_the_way = !wal.is_symlink()
-            || free_bytes(&wal)? < DiskBudget::new(self.config.disk_reserve_bytes).background_floor()
+            || free_bytes(&wal)? < DiskBudget::new(self.config.driver.disk_reserve_bytes).background_floor()
             || device_of(&wal)? == device_of(root)?;
         Ok(RoomMeasure {
             free_bytes: free_bytes(root)?,
-            reserve_bytes: self.config.disk_reserve_bytes,
+            reserve_bytes: self.config.driver.disk_reserve_bytes,
             state_bytes: state_bytes(root)?,
             log_bytes: if is_log_in_the_way { closed_segment_bytes(&OsFiles, &wal)? } else { 0 },
             // They only explain a finding, and somebody may be deleting them.

@@ -12,17 +12,16 @@ use kuberaft_core::internal::{
     Action, Ending, Errand, Halt, Measurements, News, Supervisor, SupervisorStart,
 };
 use kuberaft_core::kv::internal::ValuePeers;
-use kuberaft_node::driver;
-use kuberaft_node::driver::internal::{SupervisedReplica, replica_facts};
-use kuberaft_node::driver::{Handle, ReplicaFailure};
-use kuberaft_node::service::internal::oversight;
-use kuberaft_node::supervision::Spawned;
-use kuberaft_node::transport::internal::{
-    RepairPort, heard_bulletins, link_to, post_bulletin, serve_repairs, stream_changes, value_peers,
-};
-use kuberaft_node::transport::{PeerDirectory, Peers};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::data_dir::internal::{is_state_error, recorded_notes, recorded_repairs};
+use kuberaft_runtime::internal::driver;
+use kuberaft_runtime::internal::driver::internal::{SupervisedReplica, replica_facts};
+use kuberaft_runtime::internal::driver::{Handle, ReplicaFailure};
+use kuberaft_runtime::internal::supervision::Spawned;
+use kuberaft_runtime::internal::transport::internal::{
+    RepairPort, heard_bulletins, link_to, post_bulletin, serve_repairs, stream_changes, value_peers,
+};
+use kuberaft_runtime::internal::transport::{PeerDirectory, Peers};
 use kuberaft_types::types::LogPosition;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -94,7 +93,7 @@ impl Supervision {
             repairs.fetch_from(&values);
         }
         let ((news_in, news), (dismiss, dismissals)) = (mpsc::channel(NEWS_MAX), mpsc::channel(NEWS_MAX));
-        let state = oversight(&listening.service).connect(news_in.clone());
+        let state = listening.service.oversight.connect(news_in.clone());
         let port =
             RepairPort { replica: replica.clone(), metrics: listening.metrics.clone(), state, news: news_in };
         serve_repairs(&node.peer_service, port);
@@ -206,7 +205,7 @@ impl SupervisorTask {
                 Action::Advise(advice) => replica.advise(advice),
                 Action::Ration(ration) => replica.ration(ration),
                 Action::Post(bulletin) => post_bulletin(&self.peers, &bulletin.encode().into()),
-                Action::Publish(state) => oversight(&self.errands.service).publish(state),
+                Action::Publish(state) => self.errands.service.oversight.publish(state),
                 Action::Warn(what) => tracing::warn!("{what}"),
                 Action::Report { begun, ended } => self.errands.report(&begun, &ended),
                 Action::End(ending) => {

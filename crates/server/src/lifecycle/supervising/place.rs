@@ -8,10 +8,10 @@ use std::sync::Arc;
 use kuberaft_core::internal::Halt;
 use kuberaft_core::membership::Local;
 use kuberaft_core::membership::internal::{Testimony, on_list, worth_asking};
-use kuberaft_node::driver::{Handle, ReplicaFailure};
 use kuberaft_node::service::Service;
-use kuberaft_node::transport::internal::{PlaceCheck, Witness};
-use kuberaft_node::transport::{
+use kuberaft_runtime::internal::driver::{Handle, ReplicaFailure};
+use kuberaft_runtime::internal::transport::internal::{PlaceCheck, Witness};
+use kuberaft_runtime::internal::transport::{
     Asker, MembershipProblem, MembershipQuery, Misplacement, Surroundings, TransportSettings,
 };
 use tokio::sync::Mutex;

@@ -20,6 +20,7 @@ use axum::response::IntoResponse;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
+use kuberaft_client::input;
 use prost::Message;
 use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor};
 use serde_json::{Value, json};
@@ -35,7 +36,6 @@ use crate::api::request::body::{FREE_BYTES, Framing, held, receive};
 use crate::api::request::caller::ClientOrigin;
 use crate::api::request::operation::{Operation, RequestKind};
 use crate::api::request::record::trace_of;
-use crate::input;
 use crate::ledger::{Holder, Resource, Share};
 use crate::service::{Permit, RequestClass, RouteNeed, Service};
 use crate::traffic::RequestTrace;
@@ -149,7 +149,7 @@ impl Gateway {
             let (method, deadline) = (method.clone(), received.deadline);
             let json = received.bytes.clone();
             self.service
-                .keys()
+                .keys
                 .run_long_read(permit, deadline, move |_| Some(requests(&json, &method)))
                 .await??
         } else {
@@ -161,7 +161,7 @@ impl Gateway {
         }
         // A call with one request takes its own share of the memory for requests, but may have to wait for it.
         let waiting =
-            self.service.charges().hold(permit.holder(), messages.len().saturating_sub(FREE_BYTES))?;
+            self.service.charges.hold(permit.holder(), messages.len().saturating_sub(FREE_BYTES))?;
         Ok((messages, waiting))
     }
 
@@ -399,7 +399,7 @@ impl Answers {
         let deadline = Instant::now() + TRANSLATION_TIMEOUT;
         let bytes = 2 * message.len();
         self.service
-            .keys()
+            .keys
             .run_large_read(&self.permit, bytes, deadline, move |_| Some(to_json(&kind, &message)))
             .await?
     }

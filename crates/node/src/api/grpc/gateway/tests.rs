@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use kuberaft_core::kv::internal::FOOTPRINT_LEVEL;
+use kuberaft_core::kv::{Action, Op, Txn};
+use kuberaft_types::types::{FeatureLevel, LeaseId};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::api::http::tests::{Reply, TestServer};
-use crate::kv::internal::FOOTPRINT_LEVEL;
-use crate::kv::{Action, Op, Txn};
 use crate::service::Permit;
-use crate::types::{FeatureLevel, LeaseId};
 
 /// As curl sends it, with the type of a form.
 async fn call(server: &TestServer, path: &str, message: &Value) -> Reply {
@@ -205,7 +205,7 @@ async fn a_large_delete_of_an_anonymous_client_returns_the_previous_values() {
             let txn =
                 Action::from(Txn { success: (first..first + 128).map(put).collect(), ..Txn::default() });
             let deadline = server.service.time(tokio::time::Instant::now(), None).deadline();
-            server.service.keys().write(&Permit::default(), txn.into(), deadline).await.unwrap();
+            server.service.keys.write(&Permit::default(), txn.into(), deadline).await.unwrap();
         }
         let delete = json!({"key": "YQ==", "range_end": "Yg==", "prev_kv": true});
         let response = ask_for_much(&server, "kv/deleterange", &delete).await;

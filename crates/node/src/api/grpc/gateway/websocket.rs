@@ -76,10 +76,10 @@ impl Gateway {
         }
         let authorized = self.authorize(route, &mut parts).await;
         // As a stream of events, it ends when the node stops.
-        let turn = self.service.local().limit_event_stream(&authorized.holder(), stream::pending::<()>())?;
+        let turn = self.service.local.limit_event_stream(&authorized.holder(), stream::pending::<()>())?;
         let origin = parts.extensions.get::<ClientOrigin>().cloned();
         let (gateway, method) = (self.clone(), method.clone());
-        let payer = authorized.admitted.as_ref().map(|call| self.service.meters().payer(&call.permit));
+        let payer = authorized.admitted.as_ref().map(|call| self.service.meters.payer(&call.permit));
         tokio::spawn(payer.unwrap_or_default().run(async move {
             let Ok(connection) = upgrade.await else { return };
             let mut turn = pin!(turn);

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::http::Request;
 use bytes::BufMut;
 use http_body_util::BodyExt;
+use kuberaft_types::types::LeaseId;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, Value};
 use tonic::Status;
@@ -17,7 +18,6 @@ use crate::api::grpc::methods::METHODS;
 use crate::api::http::tests::isolation::{HIDDEN, shows_hidden};
 use crate::etcd::DESCRIPTORS;
 use crate::etcd::etcdserverpb::DeleteRangeRequest;
-use crate::types::LeaseId;
 
 /// Messages with their keys, names and leases set to the other tenant's: one for each choice of a `oneof`, at each depth.
 fn aimed(kind: &MessageDescriptor, lease: LeaseId, depth: usize) -> Vec<DynamicMessage> {
@@ -222,6 +222,6 @@ async fn a_stream_takes_no_new_watcher_after_its_token_has_expired() {
         refused.cancel_reason,
         "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
     );
-    server.client_of("a").put(b"a/k", "v".into(), crate::types::Condition::Always).await.unwrap();
+    server.client_of("a").put(b"a/k", "v".into(), kuberaft_types::types::Condition::Always).await.unwrap();
     assert_eq!(responses.message().await.unwrap().unwrap().events.len(), 1, "the earlier watcher continues");
 }

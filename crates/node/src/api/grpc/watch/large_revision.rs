@@ -3,14 +3,14 @@
 //! A client that has asked for fragments gets each part as it comes. For any other, the revision is one message, whose length comes
 //! first. So the parts are taken twice: to measure them, and to send them.
 
+use kuberaft_core::kv::{Delivery, WatcherId};
+use kuberaft_types::types::RowRevision;
 use tonic::Status;
 
 use super::super::late::{LateEvent, LateMessage};
 use super::super::status::{STOPPED, refuse};
 use super::{WatchCall, split};
 use crate::etcd::etcdserverpb::WatchResponse;
-use crate::kv::{Delivery, WatcherId};
-use crate::types::RowRevision;
 
 /// The revision that a stream is busy with.
 #[derive(Clone, Copy)]

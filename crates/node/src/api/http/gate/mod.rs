@@ -13,20 +13,18 @@ use axum::http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version, header,
 };
 use axum::response::IntoResponse;
-
 pub use hosts::{AllowedHost, AllowedHostError};
-
-pub(super) use request_line::{Fragments, RequestLines};
+use kuberaft_client::tls::Acceptor;
+pub(in crate::api) use request_line::{Fragments, RequestLines};
 
 use super::Problem;
 use super::problem::ProblemKinds;
 use super::request_metrics::RouteMetrics;
-use super::serve::HEAD_BYTES_MAX;
+use crate::api::connection::serve::HEAD_BYTES_MAX;
 use crate::api::grpc::GrpcRoutes;
 use crate::api::request::body::discard;
 use crate::api::request::headers::any_of;
 use crate::service::RequestError;
-use crate::tls::Acceptor;
 
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
@@ -36,23 +34,27 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// The checks of one listener.
-pub(super) struct Gate {
+pub(in crate::api) struct Gate {
     hosts: Vec<AllowedHost>,
     tls: Option<Acceptor>,
     requests: RouteMetrics,
 }
 
 /// A request that may go on, or the response that refuses it.
-pub(super) type GateResult = Result<Request<Body>, Box<Response<Body>>>;
+pub(in crate::api) type GateResult = Result<Request<Body>, Box<Response<Body>>>;
 
 impl Gate {
-    pub(super) fn new(hosts: Vec<AllowedHost>, tls: Option<Acceptor>, requests: RouteMetrics) -> Self {
+    pub(in crate::api) fn new(
+        hosts: Vec<AllowedHost>,
+        tls: Option<Acceptor>,
+        requests: RouteMetrics,
+    ) -> Self {
         Self { hosts, tls, requests }
     }
 
     /// The request, if a route may see it; else the answer. `has_fragment`: what came as its target was longer than
     /// what the HTTP library shows. `refusal`: why the connection has no room for it.
-    pub(super) fn pass(
+    pub(in crate::api) fn pass(
         &self,
         request: Request<Body>,
         has_fragment: bool,
@@ -119,7 +121,7 @@ impl Gate {
 ///
 /// gRPC responses skip this, because no browser or cache reads them and each header takes time to encode. For the same reason
 /// the HTTP library adds no date in HTTP/2, so that is done here.
-pub(super) fn seal(mut response: Response<Body>, version: Version) -> Response<Body> {
+pub(in crate::api) fn seal(mut response: Response<Body>, version: Version) -> Response<Body> {
     let headers = response.headers_mut();
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);
@@ -222,7 +224,7 @@ fn named_host(request: &Request<Body>) -> Result<Option<Authority>, Problem> {
 }
 
 /// Whether a request is a call of a gRPC service.
-pub(super) fn is_grpc<B>(request: &Request<B>) -> bool {
+pub(in crate::api) fn is_grpc<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
     request.version() == Version::HTTP_2 && kind.starts_with(b"application/grpc")
 }

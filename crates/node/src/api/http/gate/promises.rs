@@ -3,8 +3,8 @@
 
 use axum::body::{Body, HttpBody};
 use axum::http::{Method, Request};
+use kuberaft_client::client::wire::KV_PREFIX;
 
-use crate::client::wire::KV_PREFIX;
 use crate::service::{ErrorCode, RequestError};
 
 pub(super) fn check(request: &Request<Body>) -> Result<(), RequestError> {

@@ -32,7 +32,7 @@ async fn a_name_that_is_not_the_nodes_is_refused() {
         );
     }
     assert_eq!(server.replica.proposals.load(std::sync::atomic::Ordering::SeqCst), 0);
-    let ops = TestServer::start_as(TestSettings::default(), Access::Operations).await;
+    let ops = TestServer::start_as(TestSettings::default(), PortAccess::OPERATIONS).await;
     assert_eq!(raw(&ops, &["GET /metrics HTTP/1.1", "Host: evil.example"]).await.code(421), "misdirected");
 }
 
@@ -237,7 +237,7 @@ const RUNBOOKS: &str = "https://github.com/kuberaft/kuberaft/blob/main/docs/runb
 
 #[tokio::test]
 async fn the_page_takes_everything_from_its_own_node() {
-    let server = TestServer::start_as(TestSettings::default(), Access::Operations).await;
+    let server = TestServer::start_as(TestSettings::default(), PortAccess::OPERATIONS).await;
     let (page, script) = (server.get("/ui").await, server.get("/ui/page.js").await);
     for (path, kind) in [
         ("/ui", "text/html; charset=utf-8"),

@@ -4,14 +4,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_client::client::{ClientError, ClusterClient, Consistency, PutResult, WriteOutcome};
+use kuberaft_client::tls::{Connector, ConnectorSettings};
+use kuberaft_runtime::internal::driver::{Refusal, RefusalReason};
+use kuberaft_types::types::{Condition, IdempotencyKey, Revision};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::TestServer;
-use crate::client::{ClientError, ClusterClient, Consistency, PutResult, WriteOutcome};
-use crate::driver::{Refusal, RefusalReason};
-use crate::tls::{Connector, ConnectorSettings};
-use crate::types::{Condition, IdempotencyKey, Revision};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

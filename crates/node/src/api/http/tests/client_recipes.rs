@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use kuberaft_client::Store;
+use kuberaft_client::client::ClusterClient;
+use kuberaft_client::client::wire::Text;
+use kuberaft_types::types::Condition;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{TestServer, eventually};
-use crate::client::ClusterClient;
-use crate::client::wire::Text;
-use crate::types::Condition;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 

@@ -2,15 +2,13 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
+use kuberaft_core::membership::internal::{MemberSilence, SilenceCause};
 use serde_json::json;
 
 use super::*;
 use crate::api::http::Scenarios;
-use crate::membership::internal::{MemberSilence, SilenceCause};
-use crate::service::Administration;
-use crate::service::internal::ListenToMember;
+use crate::service::{Administration, ListenToMember};
 
 /// Node 2 says this of itself; nobody else says anything.
 fn node_2_says(report: &'static str) -> ListenToMember {
@@ -24,7 +22,7 @@ fn node_2_says(report: &'static str) -> ListenToMember {
     })
 }
 
-async fn among(others: ListenToMember, access: Access) -> TestServer {
+async fn among(others: ListenToMember, access: PortAccess) -> TestServer {
     let server = TestServer::start_as(TestSettings::default(), access).await;
     let administration = Arc::new(Administration::alone(&server.replica));
     server.service.serve_from(server.replica.handle.clone(), administration, others);
@@ -35,7 +33,7 @@ async fn among(others: ListenToMember, access: Access) -> TestServer {
 async fn each_member_tells_its_status_or_it_is_said_why_it_does_not() {
     // Whose report it is, is not for the report to say.
     let says = node_2_says(r#"{"kind":"status","name":"kuberaft-0","node_id":"0000000000000001","term":4}"#);
-    let server = among(says, Access::Clients(None)).await;
+    let server = among(says, PortAccess::CLIENTS).await;
     let answer = server.get("/v1/cluster").await.json();
     assert_eq!(answer["through"], "kuberaft-0");
     assert_eq!(answer["allows"], json!({"keys": true, "administration": true}));
@@ -49,7 +47,7 @@ async fn each_member_tells_its_status_or_it_is_said_why_it_does_not() {
 
 #[tokio::test]
 async fn the_port_for_operations_allows_nothing() {
-    let server = among(node_2_says("{}"), Access::Operations).await;
+    let server = among(node_2_says("{}"), PortAccess::OPERATIONS).await;
     let answer = server.get("/v1/cluster").await.json();
     assert_eq!(answer["allows"], json!({"keys": false, "administration": false}));
     assert_eq!(answer["members"][1]["silent"], "it sent an invalid report");
@@ -58,7 +56,7 @@ async fn the_port_for_operations_allows_nothing() {
 
 #[tokio::test]
 async fn the_reports_of_all_members_come_in_one_stream() {
-    let server = among(node_2_says(r#"{"kind":"sent","name":"x"}"#), Access::Clients(None)).await;
+    let server = among(node_2_says(r#"{"kind":"sent","name":"x"}"#), PortAccess::CLIENTS).await;
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
     stream.write_all(b"GET /v1/cluster/events HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     let (mut text, mut buffer) = (String::new(), vec![0; 64 << 10]);
@@ -115,7 +113,7 @@ async fn key_requests_of_each_protocol_count_once_in_the_load() {
 
 #[tokio::test]
 async fn only_an_administrator_reports_on_the_archive_of_this_cluster() {
-    let server = among(node_2_says("{}"), Access::Clients(None)).await;
+    let server = among(node_2_says("{}"), PortAccess::CLIENTS).await;
     let own = async || server.get("/v1/cluster").await.json()["members"][0]["status"].clone();
     let report = async |cluster_id: &Value, from: &[&str]| {
         let body =
@@ -149,7 +147,7 @@ async fn scenarios_are_played_one_at_a_time_also_if_their_clients_are_gone() {
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (finish, finished) = std::sync::mpsc::channel::<()>();
     let (now, highest, finished) = (running.clone(), most.clone(), std::sync::Mutex::new(finished));
-    let scenarios = Scenarios::new(String::new(), move |_, _| {
+    let scenarios = Scenarios::new(String::new(), None, move |_, _| {
         highest.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
         finished.lock().unwrap().recv().unwrap();
         now.fetch_sub(1, Ordering::SeqCst);
@@ -177,10 +175,11 @@ async fn scenarios_are_played_one_at_a_time_also_if_their_clients_are_gone() {
 async fn a_scenario_is_played_once_for_each_seed() {
     let played = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&played);
-    let scenarios = Scenarios::new(r#"{"scenarios":[{"name":"one"}]}"#.to_owned(), move |name, seed| {
-        count.fetch_add(1, Ordering::SeqCst);
-        (name == "one").then(|| format!(r#"{{"seed":{seed}}}"#))
-    });
+    let scenarios =
+        Scenarios::new(r#"{"scenarios":[{"name":"one"}]}"#.to_owned(), None, move |name, seed| {
+            count.fetch_add(1, Ordering::SeqCst);
+            (name == "one").then(|| format!(r#"{{"seed":{seed}}}"#))
+        });
     let server = TestServer::start_with(HttpSettings { scenarios, ..HttpSettings::default() }).await;
     assert_eq!(server.get("/v1/scenarios").await.json()["scenarios"][0]["name"], "one");
     for _ in 0..3 {

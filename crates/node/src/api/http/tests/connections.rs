@@ -9,12 +9,12 @@ use hyper::Request;
 use hyper::body::Frame;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kuberaft_client::client::Client;
+use kuberaft_core::kv::Condition;
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::api::http::serve::HEAD_BYTES_MAX;
-use crate::client::Client;
-use crate::kv::Condition;
+use crate::api::connection::serve::HEAD_BYTES_MAX;
 
 const GET: &[u8] = b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n";
 

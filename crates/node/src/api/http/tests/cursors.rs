@@ -1,12 +1,12 @@
 //! A cursor continues the listing that it came from, or is refused.
 
 use kuberaft_core::internal::MemberState;
+use kuberaft_core::kv::{Condition, Txn};
+use kuberaft_types::types::FeatureLevel;
 use serde_json::json;
 
 use super::*;
-use crate::kv::{Condition, Txn};
 use crate::service::Permit;
-use crate::types::FeatureLevel;
 
 const LAST_WITHOUT_CHECKSUMS: FeatureLevel = FeatureLevel(11);
 const FIRST_WITH_CHECKSUMS: FeatureLevel = FeatureLevel(12);
@@ -67,7 +67,7 @@ async fn a_cursor_of_changes_belongs_to_its_prefix_and_filter() {
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_hours(1);
     for number in 0..300 {
         let put = Txn::put(format!("c/{number:04000}").into(), "".into(), Condition::Always);
-        server.service.keys().write(&Permit::default(), put.into(), deadline).await.unwrap();
+        server.service.keys.write(&Permit::default(), put.into(), deadline).await.unwrap();
     }
     let first = server.get("/v1/changes?prefix=c/").await.json();
     let cursor = first["cursor"].as_str().unwrap();
@@ -94,7 +94,7 @@ async fn a_listing_crosses_versions_during_an_upgrade() {
     let server = with_keys(LAST_WITHOUT_CHECKSUMS).await;
     let others_run = |second, third| {
         let levels = [(NodeId(2), second), (NodeId(3), third)].into();
-        let confirmed = Some(crate::driver::now());
+        let confirmed = Some(kuberaft_runtime::internal::driver::now());
         server.service.oversight.publish(Arc::new(MemberState {
             levels,
             confirmed,

@@ -1,11 +1,11 @@
 //! The stream of events.
 
+use kuberaft_runtime::internal::driver::{Observation, RoleName};
+use kuberaft_types::types::{NodeId, Term};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::TestServer;
-use crate::driver::{Observation, RoleName};
-use crate::types::{NodeId, Term};
 
 /// A stream of events as a browser opens it, read up to some text.
 struct Listener(TcpStream, String);

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use kuberaft_client::client::wire::{AccessRequest, QuotaLimits};
+use kuberaft_core::kv::{Keys, RangeRequest};
+use kuberaft_runtime::internal::driver::{Refusal, RefusalReason};
+use kuberaft_types::types::{Condition, IdempotencyKey, LeaseId};
 use serde_json::json;
 
 use super::*;
 use crate::api::http::routes::{FOR_CLIENTS, REPORTS};
-use crate::client::wire::{AccessRequest, QuotaLimits};
-use crate::driver::{Refusal, RefusalReason};
-use crate::kv::{Keys, RangeRequest};
 use crate::service::AuditLog;
-use crate::types::{Condition, IdempotencyKey, LeaseId};
 
 /// Part of the other tenant's key, value and quota.
 pub(in crate::api) const HIDDEN: &str = "hidden";

@@ -3,8 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kuberaft_runtime::internal::driver::{Refusal, RefusalReason, WriteOutcome};
+
 use super::*;
-use crate::driver::{Refusal, RefusalReason, WriteOutcome};
 
 #[tokio::test]
 async fn set_and_get_as_the_demo_does() {
@@ -240,7 +241,8 @@ async fn a_client_that_sends_far_too_much_reads_why() {
 
 #[tokio::test]
 async fn refusals_have_their_codes() {
-    use {RefusalReason::*, WriteOutcome::*};
+    use RefusalReason::*;
+    use WriteOutcome::*;
     let server = TestServer::start().await;
     let cases = [
         (NoLeader, NotApplied, 503, "no_leader"),

@@ -3,15 +3,15 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use kuberaft_core::membership::{
+    AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, RemovedBy,
+};
+use kuberaft_runtime::internal::driver::{Change, Member, NewMember, PeerStatus};
+use kuberaft_types::types::LogIndex;
 use serde_json::json;
 
 use super::*;
-use crate::driver::{Change, Member, NewMember, PeerStatus};
-use crate::membership::{
-    AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, RemovedBy,
-};
 use crate::service::no_members;
-use crate::types::LogIndex;
 
 const JSON: [&str; 1] = ["Content-Type: application/json"];
 

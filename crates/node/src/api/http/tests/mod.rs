@@ -28,6 +28,8 @@ mod watch;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use kuberaft_runtime::internal::driver::MemoryReplica;
+use kuberaft_types::types::NodeId;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -35,10 +37,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 pub(in crate::api) use self::streams::eventually;
-use super::{Access, ConnectionSettings, HttpSettings, serve_with};
-use crate::driver::MemoryReplica;
+use super::{ConnectionSettings, HttpSettings};
+use crate::api::connection::{PortAccess, serve_port};
 use crate::service::{AuditLog, AuthSettings, Service, ServiceSettings};
-use crate::types::NodeId;
 
 /// The settings of a server; those that a test does not care about are the defaults.
 #[derive(Default)]
@@ -89,10 +90,10 @@ impl TestServer {
     }
 
     pub(in crate::api) async fn start_without_replica(settings: impl Into<TestSettings>) -> Self {
-        Self::start_as(settings, Access::Clients(None)).await
+        Self::start_as(settings, PortAccess::CLIENTS).await
     }
 
-    pub(in crate::api) async fn start_as(settings: impl Into<TestSettings>, access: Access) -> Self {
+    pub(in crate::api) async fn start_as(settings: impl Into<TestSettings>, access: PortAccess) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         Self::start_on(listener, settings, access)
     }
@@ -100,15 +101,22 @@ impl TestServer {
     pub(in crate::api) fn start_on(
         listener: TcpListener,
         settings: impl Into<TestSettings>,
-        access: Access,
+        access: PortAccess,
     ) -> Self {
         let addr = listener.local_addr().unwrap();
         let TestSettings { service, http, connections, auth, audit } = settings.into();
-        let service = Arc::new(Arc::into_inner(Service::sample(service)).unwrap().with_auth(auth, audit));
+        let service = Service::sample_with(service, auth, audit);
         let (stop, stopped) = oneshot::channel();
-        let served = tokio::spawn(serve_with(listener, access, service.clone(), http, connections, async {
-            let _ = stopped.await;
-        }));
+        let served = tokio::spawn(serve_port(
+            kuberaft_runtime::internal::PortListener::Tcp(listener),
+            access,
+            service.clone(),
+            http,
+            connections,
+            Box::pin(async {
+                let _ = stopped.await;
+            }),
+        ));
         Self { addr, service, replica: MemoryReplica::leader(), stop, served }
     }
 

@@ -2,10 +2,11 @@
 
 use std::time::Instant;
 
+use kuberaft_runtime::internal::driver::RoleName;
+use kuberaft_types::types::{FeatureLevel, LogIndex, Term};
+
 use super::*;
-use crate::driver::RoleName;
 use crate::service::Permit;
-use crate::types::{FeatureLevel, LogIndex, Term};
 
 #[tokio::test]
 async fn status_has_the_documented_fields() {
@@ -35,7 +36,7 @@ async fn status_has_the_documented_fields() {
         "last_log_index": 11,
         "snapshot_index": 7,
         "revision": 1,
-        "state_hash": format!("{:016x}", crate::kv::Store::default().hash()),
+        "state_hash": format!("{:016x}", kuberaft_core::kv::Store::default().hash()),
         "voters": [
             {"node_id": "0000000000000001", "name": "kuberaft-0", "client_addr": "one:80"},
             {"node_id": "0000000000000002", "name": "kuberaft-1", "client_addr": "two:80"},
@@ -101,8 +102,8 @@ async fn an_alarm_stands_while_the_quota_or_the_disk_keeps_clients_from_writing(
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(5);
     server
         .service
-        .keys()
-        .write(&Permit::default(), crate::kv::Action::SetQuota(1 << 20).into(), deadline)
+        .keys
+        .write(&Permit::default(), kuberaft_core::kv::Action::SetQuota(1 << 20).into(), deadline)
         .await
         .unwrap();
     assert_eq!(write("PUT", "a", &vec![b'v'; 1 << 20]).await.status, 200);
@@ -343,7 +344,7 @@ async fn a_node_without_a_cluster_has_an_empty_record_of_elections_that_is_pendi
 
 #[tokio::test]
 async fn the_ops_port_reports_on_the_node_and_on_no_key() {
-    let server = TestServer::start_as(TestSettings::default(), Access::Operations).await;
+    let server = TestServer::start_as(TestSettings::default(), PortAccess::OPERATIONS).await;
     server.service.start_on(&server.replica);
     for path in
         ["/livez", "/readyz", "/metrics", "/ui", "/v1/status", "/v1/alarms", "/v1/members", "/v1/elections"]

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use kuberaft_runtime::internal::driver::{Refusal, RefusalReason, Save, WriteOutcome};
+
 use super::*;
-use crate::driver::{Refusal, RefusalReason, Save, WriteOutcome};
 
 #[tokio::test]
 async fn a_snapshot_is_a_whole_file_and_says_what_it_is() {
@@ -24,7 +25,7 @@ async fn a_snapshot_is_a_whole_file_and_says_what_it_is() {
 #[tokio::test]
 async fn two_snapshots_are_sent_at_a_time_and_none_without_a_quorum() {
     let server = TestServer::start().await;
-    let slots = &server.service.maintenance.snapshots;
+    let slots = &server.service.maintenance.state.snapshots;
     let soon = tokio::time::Instant::now() + Duration::from_secs(5);
     let minute = Duration::from_mins(1);
     let turns = [

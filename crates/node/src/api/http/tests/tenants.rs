@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use kuberaft_client::client::wire::{AccessRequest, QuotaLimits};
+use kuberaft_client::metrics::Metrics;
 use serde_json::json;
 
 use super::users::{SharedFile, declaration};
 use super::*;
-use crate::client::wire::{AccessRequest, QuotaLimits};
 use crate::ledger::Resource;
-use crate::metrics::Metrics;
 use crate::service::AuditLevel;
 
 const JSON: &str = "Content-Type: application/json";
@@ -147,9 +147,10 @@ async fn a_guess_is_audited_although_its_client_leaves() {
     audited.lines();
     // Without a quorum, nothing waits before the password is looked at.
     audited.server.replica.status.write().unwrap().has_quorum = false;
-    let (permit, password) = (crate::service::Permit::default(), crate::types::Password::new("wrong"));
+    let (permit, password) =
+        (crate::service::Permit::default(), kuberaft_types::types::Password::new("wrong"));
     let deadline = tokio::time::Instant::now() + Duration::from_hours(1);
-    assert_eq!(audited.server.service.access().login(&permit, "a", &password, deadline).now_or_never(), None);
+    assert_eq!(audited.server.service.access.login(&permit, "a", &password, deadline).now_or_never(), None);
     let [line] = audited.lines().try_into().unwrap();
     assert_eq!([&line["login"], &line["outcome"]], ["a", "unknown"]);
 }

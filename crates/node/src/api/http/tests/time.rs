@@ -24,7 +24,7 @@ async fn a_stream_of_events_outlives_the_idle_timeout() {
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
     stream.write_all(b"GET /v1/events HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     idle_times(&server, 3).await;
-    let lost = crate::driver::Observation::PeerLost { peer: NodeId(3) };
+    let lost = kuberaft_runtime::internal::driver::Observation::PeerLost { peer: NodeId(3) };
     server.replica.publish(&lost);
     let mut text = String::new();
     while !text.contains("event: peer_lost") {
@@ -57,7 +57,7 @@ async fn a_backup_over_a_slow_link_arrives_whole() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.set_send_buffer_size(64 << 10).unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let server = TestServer::start_on(socket.listen(64).unwrap(), idle(), Access::Clients(None));
+    let server = TestServer::start_on(socket.listen(64).unwrap(), idle(), PortAccess::CLIENTS);
     server.service.start_on(&server.replica);
     fill(&server).await;
     let mut stream = ask_for_snapshot(&server).await;
@@ -121,10 +121,14 @@ async fn a_client_that_takes_nothing_loses_its_connection_in_the_end() {
     let mut stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     stream.write_all(b"GET /v1/snapshot HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     let settings = HttpSettings { idle_timeout: Duration::from_millis(50), ..HttpSettings::default() };
-    let (access, service) = (Access::Clients(None), Arc::clone(&server.service));
-    tokio::spawn(crate::api::http::serve(listener, access, service, settings, std::future::pending()));
+    let (access, service) = (PortAccess::CLIENTS, Arc::clone(&server.service));
+    let listener = kuberaft_runtime::internal::PortListener::Tcp(listener);
+    let (connections, never) =
+        (crate::api::http::ConnectionSettings::default(), Box::pin(std::future::pending()));
+    tokio::spawn(crate::api::connection::serve_port(listener, access, service, settings, connections, never));
     stream.peek(&mut [0]).await.unwrap();
-    eventually("its slot is free again", async || !server.service.maintenance.snapshots.is_in_use()).await;
+    eventually("its slot is free again", async || !server.service.maintenance.state.snapshots.is_in_use())
+        .await;
 }
 
 #[tokio::test]

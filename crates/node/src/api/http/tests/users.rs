@@ -6,16 +6,18 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_client::client::wire::{
+    AccessDeclaration, AccessKind, AccessRequest, PermissionEntry, QuotaLimits,
+};
+use kuberaft_client::client::{ClientError, ClusterClient, Consistency, Credentials};
+use kuberaft_client::metrics::Metrics;
+use kuberaft_core::kv::access::{ACCESS_LEVEL, LOGOUT_LEVEL};
+use kuberaft_runtime::internal::driver::Configuration;
+use kuberaft_types::types::{Condition, Password};
 use serde_json::json;
 
 use super::*;
-use crate::client::wire::{AccessDeclaration, AccessKind, AccessRequest, PermissionEntry, QuotaLimits};
-use crate::client::{ClientError, ClusterClient, Consistency, Credentials};
-use crate::driver::Configuration;
-use crate::kv::access::{ACCESS_LEVEL, LOGOUT_LEVEL};
-use crate::metrics::Metrics;
 use crate::service::{AuditLevel, AuditLog, AuthSettings};
-use crate::types::{Condition, Password};
 
 /// Each user's password is its name with this.
 const SECRET: &str = "-sesame";
@@ -245,7 +247,7 @@ async fn a_node_that_requires_authentication_serves_no_key_before_it_is_enabled(
     assert_eq!(server.get("/v1/status").await.json()["awaits_auth"], true);
     server
         .service
-        .users()
+        .users
         .apply_declaration(&crate::api::http::desired_access(&declaration(&["root", "a"])).unwrap())
         .await
         .unwrap();

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_client::client::wire::{ChangeEntry, WatchEvent};
+use kuberaft_client::client::{ClientError, ClusterClient, KeyWatch};
+use kuberaft_types::types::{Condition, Revision};
 
 use super::*;
-use crate::client::wire::{ChangeEntry, WatchEvent};
-use crate::client::{ClientError, ClusterClient, KeyWatch};
 use crate::service::{Permit, Watch};
-use crate::types::{Condition, Revision};
 
 fn cluster(server: &TestServer) -> ClusterClient {
     ClusterClient::new([server.addr.to_string()], Duration::from_secs(20)).unwrap()
@@ -74,8 +74,8 @@ async fn a_watch_continues_at_another_node_where_it_broke() {
 async fn a_watch_from_the_last_revision_of_all_waits() {
     let server = TestServer::start().await;
     let watch = Watch::new(
-        server.service.watches().stream(Permit::default()).unwrap(),
-        crate::kv::Keys::prefix(b""),
+        server.service.watches.stream(Permit::default()).unwrap(),
+        kuberaft_core::kv::Keys::prefix(b""),
         Some(Revision(u64::MAX)),
     )
     .unwrap();

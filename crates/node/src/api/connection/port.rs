@@ -2,12 +2,9 @@
 
 use std::net::SocketAddr;
 
+use kuberaft_client::tls::{Acceptor, Wire};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use super::Access;
-use crate::tls::{Acceptor, Wire};
-pub use kuberaft_runtime::internal::PortListener;
 
 /// The first byte of a TLS handshake (RFC 8446, 5.1). No HTTP request begins with it.
 const HANDSHAKE: u8 = 22;
@@ -23,16 +20,12 @@ pub struct PortAccess {
     pub also_plain: bool,
 }
 
-impl From<Access> for PortAccess {
-    fn from(access: Access) -> Self {
-        match access {
-            Access::Clients(tls) => Self { has_keys: true, tls, also_plain: false },
-            Access::Operations => Self { has_keys: false, tls: None, also_plain: false },
-        }
-    }
-}
-
 impl PortAccess {
+    /// All routes, without TLS.
+    pub const CLIENTS: Self = Self { has_keys: true, tls: None, also_plain: false };
+    /// Only what reports on the node, for probes and Prometheus.
+    pub const OPERATIONS: Self = Self { has_keys: false, tls: None, also_plain: false };
+
     /// Does the handshake, if the connection needs one. `None` if it fails, or if the client is silent for `patience`.
     pub(super) async fn begin(
         &self,

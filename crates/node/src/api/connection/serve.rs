@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::error::Error;
-use std::future::Future;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,9 +14,10 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
+use kuberaft_client::tls::{Idle, Watched};
+use kuberaft_runtime::internal::PortListener;
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio::time::{interval, sleep, timeout};
 
@@ -25,40 +25,30 @@ use super::activity::{Activity, InProgress, ResponseBody};
 use super::authority::ValidAuthorities;
 use super::buffers::{Buffers, Output, StallTimer};
 use super::executor::RequestExecutor;
-use super::gate::{Fragments, Gate, GateResult, RequestLines, is_grpc, seal};
 use super::hangup::ClientSocket;
 use super::keepalive::{PingTimer, TcpKeepalive};
-use super::port::{PortAccess, PortListener};
-use super::request_metrics::RouteMetrics;
-use super::router::{HttpRoute, HttpRoutes};
-use super::routes::NO_PATH;
+use super::port::PortAccess;
+use super::resets;
 use super::small_frames::JoinedFrames;
 use super::stream_memory::{self, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
-use super::{ConnectionSettings, HttpSettings, resets};
 use crate::api::grpc::{Gateway, GrpcRoutes, MethodRoute};
+use crate::api::http::gate::{Fragments, Gate, GateResult, RequestLines, is_grpc, seal};
+use crate::api::http::request_metrics::RouteMetrics;
+use crate::api::http::router::{HttpRoute, HttpRoutes};
+use crate::api::http::routes::NO_PATH;
+use crate::api::http::{ConnectionSettings, HttpSettings};
 use crate::api::request::caller::ClientOrigin;
 use crate::api::request::operation::Operation;
 use crate::ledger::{PortConnections, Resource, StreamCharge};
 use crate::service::Service;
-use crate::tls::{Acceptor, Idle, Watched};
 use crate::traffic::{RequestName, RequestTrace};
 
 /// Shortest time between two warnings that connections cannot be accepted.
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
 /// A request's target and headers, in either protocol. HTTP/2 counts 32 bytes more for each header.
-pub(super) const HEAD_BYTES_MAX: usize = 128 << 10;
+pub(in crate::api) const HEAD_BYTES_MAX: usize = 128 << 10;
 /// What HTTP/2 keeps of an answer that its client does not take yet.
 const H2_SEND_BUFFER_BYTES: usize = 64 << 10;
-
-/// What a listener is for.
-#[derive(Clone, Debug)]
-pub enum Access {
-    /// Clients: every route, under TLS if there is something to show.
-    Clients(Option<Acceptor>),
-    /// Probes, Prometheus and the page: what reports on the node and on no key. Plain, as those come without
-    /// certificates.
-    Operations,
-}
 
 /// What connections are told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,50 +69,6 @@ enum ServePhase {
 /// At most [`HttpSettings::connections_max`] connections are open at a time, or [`HttpSettings::operations_max`]. If one more
 /// comes, another is closed: one without credentials, or one of the user that has most. Without authentication it is the one
 /// that has been idle longest; if none is idle, further ones wait in the listen backlog.
-pub async fn serve(
-    listener: TcpListener,
-    access: Access,
-    service: Arc<Service>,
-    settings: HttpSettings,
-    shutdown: impl Future<Output = ()> + Send,
-) -> usize {
-    serve_with(listener, access, service, settings, ConnectionSettings::default(), shutdown).await
-}
-
-/// As [`serve`], with other limits of streams and times of keep-alive than the defaults.
-pub async fn serve_with(
-    listener: TcpListener,
-    access: Access,
-    service: Arc<Service>,
-    settings: HttpSettings,
-    connections: ConnectionSettings,
-    shutdown: impl Future<Output = ()> + Send,
-) -> usize {
-    serve_port(PortListener::Tcp(listener), access.into(), service, settings, connections, Box::pin(shutdown))
-        .await
-}
-
-/// As [`serve_with`], on a Unix socket. Its clients count as those of loopback.
-pub async fn serve_unix(
-    listener: UnixListener,
-    access: Access,
-    service: Arc<Service>,
-    settings: HttpSettings,
-    connections: ConnectionSettings,
-    shutdown: impl Future<Output = ()> + Send,
-) -> usize {
-    serve_port(
-        PortListener::Unix(listener),
-        access.into(),
-        service,
-        settings,
-        connections,
-        Box::pin(shutdown),
-    )
-    .await
-}
-
-/// As [`serve_with`], for any listener.
 ///
 /// A future is compiled in the crate that awaits it, unless it is boxed. This one must be compiled here, where it is optimized.
 #[inline(never)]
@@ -150,7 +96,7 @@ async fn run_port(
     shutdown: BoxFuture<'_, ()>,
 ) -> usize {
     if let Some(acceptor) = &access.tls {
-        service.oversight.watch_certificate(crate::tls::internal::accepted_port(acceptor));
+        service.oversight.watch_certificate(kuberaft_client::tls::internal::accepted_port(acceptor));
     }
     let checked = CheckedRoutes::new(&access, &service, &settings, connections);
     let connections_max = if access.has_keys { settings.connections_max } else { settings.operations_max };
@@ -201,13 +147,14 @@ async fn accept(
         match listener.accept().await {
             Ok((tcp, from)) => {
                 backoff.reset();
-                let account = checked.service.access().open_account();
+                let account = checked.service.access.open_account();
                 account.work.turn_to(&RequestTrace::new(Some(from), b"", RequestName::default()));
                 let activity = Activity::new(from, Buffers::new(Arc::clone(&account)));
                 let slot = slots.admit(Arc::clone(&account), Arc::clone(&activity) as Arc<dyn Idle>).await;
                 let (checked, mut phase, idle) = (checked.clone(), phase.subscribe(), settings.idle_timeout);
                 let access = access.clone();
-                let (measured, traffic) = (Arc::clone(&account), Arc::clone(&checked.service.meters.traffic));
+                let (measured, traffic) =
+                    (Arc::clone(&account), Arc::clone(&checked.service.meters.state.traffic));
                 let mut serving = Box::pin(async move {
                     // An answer is one write; waiting for more of it would only delay it.
                     let _ = tcp.set_nodelay(true);
@@ -351,12 +298,7 @@ impl MemoryPort {
         // Pings go by the system's clock, and a test may run on another one.
         let connections =
             ConnectionSettings { keepalive_interval: Duration::ZERO, ..ConnectionSettings::default() };
-        Self(CheckedRoutes::new(
-            &Access::Clients(None).into(),
-            service,
-            &HttpSettings::default(),
-            connections,
-        ))
+        Self(CheckedRoutes::new(&PortAccess::CLIENTS, service, &HttpSettings::default(), connections))
     }
 
     /// Serves a connection until it ends.
@@ -367,7 +309,7 @@ impl MemoryPort {
             address,
             common_name: None,
             is_encrypted: false,
-            account: self.0.service.access().open_account(),
+            account: self.0.service.access.open_account(),
         };
         Box::pin(async move {
             let (_phase, phase) = watch::channel(ServePhase::Serve);

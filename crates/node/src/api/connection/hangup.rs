@@ -12,6 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::http::Version;
+use kuberaft_client::tls::Wire;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
@@ -19,7 +20,6 @@ use super::activity::Activity;
 use super::keepalive::TcpKeepalive;
 use crate::api::request::operation::RequestKind;
 use crate::ledger::PortSlot;
-use crate::tls::Wire;
 
 /// Time from the FIN to the first byte, and between two checks of the socket.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);

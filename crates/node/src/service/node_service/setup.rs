@@ -1,58 +1,41 @@
-//! What a program sets before it serves, and the start.
+//! What the server sets before it serves, and the start.
 
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use kuberaft_core::internal::was_complete;
+use kuberaft_core::kv::internal::Repairs;
+use kuberaft_core::membership::Administrator;
+use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::internal::driver::internal::{SupervisedReplica, replica_facts};
 use tokio::time::Instant;
 
 use super::Service;
 use crate::credentials::ServiceAccounts;
-use crate::driver::Handle;
-use crate::driver::internal::{SupervisedReplica, replica_facts};
-use crate::kv::internal::Repairs;
 use crate::ledger::Resource;
-use crate::membership::Administrator;
 use crate::service::access::administrators::VerifyToken;
-use crate::service::access::{AuthSettings, Authenticator};
 use crate::service::audit::AuditLog;
 use crate::service::leases::LeaseKeeper;
 use crate::service::local::Running;
 use crate::service::members::{ListenToMember, MemberLinks};
-use crate::service::rule_settings::{ConnectedFor, RuleSettings};
 use crate::service::time::Time;
 use crate::service::watch::Watchers;
 
 impl Service {
-    /// The same service with other settings than the defaults, and with an audit log.
-    #[must_use]
-    pub fn with_auth(self, settings: AuthSettings, audit: AuditLog) -> Self {
-        let mut auth = Authenticator::new(settings, &self.ledger);
-        auth.members_token = self.auth.members_token().into();
-        Self { auth: Arc::new(auth), parts: OnceLock::new(), audit, ..self }
-    }
-
     /// Has callers be administrators, too, who have a bearer token for which `verify` says yes.
     pub fn verify_tokens_by(&self, verify: VerifyToken) {
-        *self.auth.members_token.write().unwrap_or_else(PoisonError::into_inner) = Some(verify);
+        *self.access.auth.members_token.write().unwrap_or_else(PoisonError::into_inner) = Some(verify);
     }
 
     /// Accepts the tokens of service accounts from now on. The first call counts.
     pub fn trust_service_accounts(&self, accounts: Arc<ServiceAccounts>) {
-        self.auth.service_accounts.get_or_init(|| accounts);
+        self.access.auth.service_accounts.get_or_init(|| accounts);
     }
 
     /// The audit log.
     #[must_use]
     pub fn audit_log(&self) -> &AuditLog {
-        &self.audit
-    }
-
-    /// The same service with other limits than the defaults.
-    #[must_use]
-    pub fn with_rules(mut self, rules: RuleSettings, connected_for: ConnectedFor) -> Self {
-        self.members.connected_for = Some(connected_for);
-        Self { rules, parts: OnceLock::new(), ..self }
+        &self.audit.log
     }
 
     /// The time of a request that began at `started`. Its client can only shorten it, by what it `asked` for.
@@ -66,13 +49,13 @@ impl Service {
     ///
     /// # Panics
     /// Outside of a tokio runtime.
-    pub(crate) fn serve_from(
+    pub fn serve_from(
         &self,
         replica: Handle,
         administrator: Arc<dyn Administrator>,
         listen_to: ListenToMember,
     ) {
-        let is_complete = !self.rules.waits_until_ready
+        let is_complete = !self.settings.waits_until_ready
             && was_complete(&replica_facts(&replica.status()))
             // The entries that are left may withdraw permissions.
             && !SupervisedReplica(&replica).repairs().is_some_and(Repairs::has_cut_replay);
@@ -87,7 +70,7 @@ impl Service {
         listen_to: ListenToMember,
         is_complete: bool,
     ) {
-        self.milestones.running.get_or_init(|| {
+        self.local.state.running.get_or_init(|| {
             if is_complete {
                 self.oversight.complete();
             }
@@ -102,15 +85,15 @@ impl Service {
                 self.settings.request_timeout,
                 self.budget(Resource::Renewals).shared(),
             );
-            self.meters.load.start(replica.clone(), self.metrics.clone());
+            self.meters.state.load.start(replica.clone(), self.metrics.clone());
             let level_at_start = replica.status().configuration.feature_level;
             // Before the replica, so that whoever finds that also finds these.
-            self.watchers.get_or_init(|| watchers);
-            self.leases.get_or_init(|| leases);
-            self.links.get_or_init(|| MemberLinks { administrator, listen_to });
+            self.watches.state.get_or_init(|| watchers);
+            self.leasing.state.get_or_init(|| leases);
+            self.members.state.get_or_init(|| MemberLinks { administrator, listen_to });
             Running { replica, level_at_start }
         });
-        self.parts_now().maintenance.follow_compactions();
+        self.maintenance.follow_compactions();
         self.set_waiting(None);
     }
 }

@@ -10,8 +10,8 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep_until};
 
-use super::ConnectionSettings;
 use super::activity::Activity;
+use crate::api::http::ConnectionSettings;
 
 /// TCP keep-alive probes within the timeout, so that one lost packet ends no connection.
 const TCP_PROBES: u32 = 4;

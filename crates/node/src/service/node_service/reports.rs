@@ -1,15 +1,16 @@
-//! What a program tells the service about its node, and asks it.
+//! What the server tells the service about its node, and asks it.
 
 use std::time::Instant;
 
+use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus};
+use kuberaft_runtime::internal::supervision::ThreadMonitor;
+use kuberaft_types::types::NodeId;
+
 use super::Service;
-use crate::driver::internal::InternalHandle;
-use crate::driver::{Handle, ReplicaStatus};
 use crate::logging;
 use crate::service::health::alarms::Alarm;
 use crate::service::local::MemberAddress;
-use crate::supervision::ThreadMonitor;
-use crate::types::NodeId;
 
 impl Service {
     /// Tells this node's identity from now on: the data directory is open.
@@ -52,7 +53,7 @@ impl Service {
     /// What a ready leader waits for.
     #[must_use]
     pub fn mentioned(&self) -> Option<String> {
-        self.parts_now().health.mentioned()
+        self.health.mentioned()
     }
 
     /// Another member from the directory, or this node itself.
@@ -62,7 +63,6 @@ impl Service {
     }
 
     /// Records that the node's start is complete: it has found a leader.
-    #[doc(hidden)]
     pub fn establish(&self) {
         self.oversight.establish();
     }
@@ -77,25 +77,25 @@ impl Service {
     /// Why this node is not ready; empty when it is.
     #[must_use]
     pub fn reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        self.parts_now().health.reasons_where(status, |_| true)
+        self.health.reasons_where(status, |_| true)
     }
 
     /// Those of them that are about this node alone.
     #[must_use]
     pub fn own_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        self.parts_now().health.reasons_where(status, |obstacle| !obstacle.is_about_cluster())
+        self.health.reasons_where(status, |obstacle| !obstacle.is_about_cluster())
     }
 
     /// Those of them by which the cluster, as this node sees it, confirms no read.
     #[must_use]
     pub fn cluster_reasons(&self, status: Option<&ReplicaStatus>) -> Vec<String> {
-        self.parts_now().health.reasons_where(status, |obstacle| obstacle.is_about_cluster())
+        self.health.reasons_where(status, |obstacle| obstacle.is_about_cluster())
     }
 
     /// The alarms of the cluster and of this node.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
-        self.parts_now().health.coded_alarms().map(|(alarm, _)| alarm).collect()
+        self.health.coded_alarms().map(|(alarm, _)| alarm).collect()
     }
 
     /// What this process logs; `None` if it writes no log.
@@ -106,9 +106,9 @@ impl Service {
 
     /// Completes the figures that are not kept up to date by themselves.
     pub fn measure_memory(&self) {
-        self.parts_now().following.measure();
+        self.following.measure();
         if let Ok(replica) = self.handle() {
-            let _alone = self.meters.measuring.lock();
+            let _alone = self.meters.state.measuring.lock();
             replica.measure_values(&self.metrics);
         }
         for (kind, budget) in [("requests", &self.request_memory), ("answers", &self.answer_memory)] {

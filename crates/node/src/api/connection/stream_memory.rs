@@ -7,7 +7,8 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use axum::BoxError;
@@ -18,7 +19,7 @@ use futures_util::task::AtomicWaker;
 use hyper::body::{Frame, Incoming, SizeHint};
 
 use super::buffers::Buffers;
-use super::gate::is_grpc;
+use crate::api::http::gate::is_grpc;
 use crate::api::request::body::{FREE_BYTES, Framing, STREAMED_BYTES_MAX};
 use crate::api::request::operation::RequestKind;
 use crate::ledger::StreamCharge;

@@ -4,7 +4,8 @@
 //! does not report either, so input is counted from the socket to the request's body, and output until its buffer is dropped.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -115,7 +116,7 @@ impl Buffers {
     #[cfg(test)]
     pub(super) fn sample() -> Arc<Self> {
         let service = crate::service::Service::sample(crate::service::ServiceSettings::default());
-        Self::new(service.access().open_account())
+        Self::new(service.access.open_account())
     }
 
     /// An HTTP/2 frame of this type begins (RFC 9113, 6).

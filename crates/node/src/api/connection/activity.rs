@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, HttpBody};
 use axum::http::Version;
 use hyper::body::{Frame, SizeHint};
+use kuberaft_client::tls::{Idle, LastActivity};
 
 use super::buffers::{Buffers, FRAME_CHARGE_MAX, Output, UnsentData};
 use super::hangup::HangupProbe;
 use crate::api::request::operation::RequestKind;
 use crate::ledger::StreamCharge;
-use crate::tls::{Idle, LastActivity};
 
 /// A client may pause a response for this many idle timeouts, as long as nobody needs what the response holds.
 /// `curl --limit-rate` reads megabytes at once and then sleeps for minutes.
