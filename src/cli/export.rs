@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Args;
 use kuberaft_archiver::{FileTarget, is_standard_output};
-use kuberaft_backup::internal::{Keyring, Sealer};
+use kuberaft_backup::{Keyring, Sealer};
 use kuberaft_client::client::Listing;
 use kuberaft_client::client::wire::{KeyEntry, Text};
 use kuberaft_client::types::LeaseId;

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
-use kuberaft_backup::internal::{RestorePoint, rfc3339};
+use kuberaft_backup::{RestorePoint, rfc3339};
 use kuberaft_client::client::internal::{ChangesFrom, KeyChange, changes};
 use kuberaft_client::client::wire::{ChangeEntry, Text, WatchEvent};
 use kuberaft_client::types::Revision;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kuberaft_backup::internal::{EtcdSnapshot, EtcdTrust, Restoration};
+use kuberaft_backup::{EtcdSnapshot, EtcdTrust, Restoration};
 use kuberaft_node::service::ServiceSettings;
 use kuberaft_server::config::Size;
 

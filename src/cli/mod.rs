@@ -83,7 +83,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use kuberaft_archiver::{ReadError, SaveError, StoreError};
-use kuberaft_backup::internal::RestoreError;
+use kuberaft_backup::RestoreError;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_server::config::{Flags, SettingError};
 use kuberaft_server::lifecycle::ServerError;

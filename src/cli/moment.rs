@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use kuberaft_archiver::wall_time;
-use kuberaft_backup::internal::{RestoreGoal, RestorePoint, parse_rfc3339};
+use kuberaft_backup::{RestoreGoal, RestorePoint, parse_rfc3339};
 use kuberaft_client::client::ClientError;
 use kuberaft_client::client::wire::{KeyEntry, Text};
 use kuberaft_client::input;

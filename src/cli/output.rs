@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, stdout};
 
 use clap::{Args, ValueEnum};
-pub(super) use kuberaft_backup::internal::{stamp, utc};
+pub(super) use kuberaft_backup::{stamp, utc};
 
 /// For people or for programs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

@@ -12,7 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Response, header};
 use hyper_util::rt::TokioIo;
-use kuberaft_backup::internal::ArchiverEvent;
+use kuberaft_backup::ArchiverEvent;
 use kuberaft_core::kv::internal::WallTime;
 use kuberaft_types::internal::Backoff;
 use tokio::net::TcpListener;

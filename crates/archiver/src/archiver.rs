@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
-use kuberaft_backup::internal::{ArchiveSchedule, Archiver, ArchiverEvent, Keyring, RestorableWindow};
+use kuberaft_backup::{ArchiveSchedule, Archiver, ArchiverEvent, Keyring, RestorableWindow};
 use kuberaft_client::client::Endpoint;
 use kuberaft_client::types::{ClusterId, LogIndex};
 use kuberaft_core::internal::ArchiveId;

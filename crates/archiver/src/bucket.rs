@@ -15,7 +15,7 @@ use std::{iter, thread};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt};
-use kuberaft_backup::internal::StoredFile;
+use kuberaft_backup::StoredFile;
 use kuberaft_client::tls::use_ring;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kuberaft_backup::internal::{PointError, RestoreError, StopError, StoreFailure};
+use kuberaft_backup::{PointError, RestoreError, StopError, StoreFailure};
 use kuberaft_client::client::{ClientError, Endpoint};
 use kuberaft_replica::replica::archive::ArchiveError;
 use kuberaft_replica::replica::snapshot::file::FileError;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use kuberaft_backup::internal::StoredFile;
+use kuberaft_backup::StoredFile;
 use kuberaft_replica::storage::space;
 
 use crate::error::StoreError;
@@ -112,7 +112,7 @@ fn stored_file(path: &Path, metadata: &Metadata) -> StoredFile {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_backup::internal::Backup;
+    use kuberaft_backup::Backup;
 
     use super::*;
 

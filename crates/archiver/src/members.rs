@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use kuberaft_backup::internal::{
+use kuberaft_backup::{
     ArchiveSource, FailureCause, LogEnd, MemberPages, MemberRequest, StoreFull, parse_rfc3339,
 };
 use kuberaft_client::client::Endpoint;

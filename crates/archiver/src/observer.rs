@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_backup::internal::{ArchiverEvent, EtcdSnapshot, RestoreNotice};
+use kuberaft_backup::{ArchiverEvent, EtcdSnapshot, RestoreNotice};
 use kuberaft_client::client::Endpoint;
 use kuberaft_client::types::Revision;
 use kuberaft_core::kv::internal::WallTime;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use kuberaft_backup::internal::{
+use kuberaft_backup::{
     FoundState, Keyring, PointError, ReplayedState, RestoreContext, RestoreError, RestoreNotice, RestorePoint,
 };
 use kuberaft_core::kv::internal::{WallTime, time_of_revision};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use kuberaft_backup::internal::ArchiveClock;
+use kuberaft_backup::ArchiveClock;
 use kuberaft_core::kv::internal::WallTime;
 use tokio::sync::oneshot;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use http_body_util::BodyExt;
-use kuberaft_backup::internal::{
+use kuberaft_backup::{
     ArchiveStore, Backup, Keyring, Retention, Sealer, archive_bases, backups_in, verify_chunks,
 };
 use kuberaft_client::client::internal::snapshot_within;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kuberaft_backup::internal::{Keyring, PointError, backups_in, newest};
+use kuberaft_backup::{Keyring, PointError, backups_in, newest};
 
 use crate::bucket::{Bucket, local_path};
 use crate::error::{ReadError, StoreError};

@@ -5,7 +5,7 @@ use std::io::{BufReader, PipeWriter, Write, pipe};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
-use kuberaft_backup::internal::{Backup, describe, verify_chunks};
+use kuberaft_backup::{Backup, describe, verify_chunks};
 use kuberaft_replica::replica::snapshot::file::{About, FileError, Totals};
 
 use crate::bucket::{Bucket, Upload};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kuberaft_backup::internal::{EtcdSnapshot, EtcdTrust, Keyring, RestoreError, describe};
+use kuberaft_backup::{EtcdSnapshot, EtcdTrust, Keyring, RestoreError, describe};
 use kuberaft_replica::replica::snapshot::file::{About, FileError};
 use tempfile::NamedTempFile;
 

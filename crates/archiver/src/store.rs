@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
-use kuberaft_backup::internal::{
+use kuberaft_backup::{
     ArchiveStore, Keyring, RestoreError, StoreFailure, StoreFailureKind, StoreRequest, StoredFile,
     UnsealError, describe, verify_chunks,
 };

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::ClusterId;
+
 use crate::archive::error::PointError;
 use crate::calendar::stamp;
-use crate::replica::snapshot::file::About;
-use crate::types::ClusterId;
 
 pub(crate) const PREFIX: &str = "kuberaft-";
 pub(crate) const SUFFIX: &str = ".snapshot";

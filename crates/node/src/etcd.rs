@@ -5,7 +5,7 @@
 
 // etcd's database holds these too, so they are defined with the code that reads and writes it.
 #[doc(inline)]
-pub use kuberaft_backup::internal::{authpb, extras, leasepb, mvccpb};
+pub use kuberaft_backup::{authpb, extras, leasepb, mvccpb};
 
 /// All services but those below.
 pub mod etcdserverpb {

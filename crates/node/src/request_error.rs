@@ -7,7 +7,7 @@ use kuberaft_core::kv::access::AccessError;
 use kuberaft_core::kv::internal::SubmitError;
 use kuberaft_core::kv::{RevisionError, TxnError};
 use kuberaft_core::membership::{AdminError, AdminReason};
-use kuberaft_runtime::internal::driver::{Refusal, RefusalReason, WriteOutcome};
+use kuberaft_runtime::driver::{Refusal, RefusalReason, WriteOutcome};
 
 use crate::credentials::Busy;
 

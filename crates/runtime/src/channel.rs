@@ -5,9 +5,8 @@ use std::io;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use kuberaft_client::tls::Wire;
 use tonic::transport::{Channel, Endpoint, Error};
-
-use crate::tls::Wire;
 
 /// Opens the socket below a channel. It is not a type parameter, because tonic's whole client is compiled anew for each type.
 pub type Dial = Box<dyn FnMut() -> BoxFuture<'static, io::Result<Wire>> + Send>;

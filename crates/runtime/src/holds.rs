@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-
-use crate::types::Revision;
+use kuberaft_types::types::Revision;
 
 /// The first key in the queue of a lock or an election.
 #[derive(Clone, Debug, PartialEq, Eq)]

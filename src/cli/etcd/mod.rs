@@ -13,12 +13,12 @@ use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use given::GivenFlags;
-use kuberaft_backup::internal::RestoreError;
+use kuberaft_backup::RestoreError;
 use kuberaft_core::membership::InitialMember;
 use kuberaft_node::api::http::AllowedHost;
 use kuberaft_replica::storage::internal::{Marker, find_log, refuse_lost_data};
 use kuberaft_replica::storage::{DataDir, StorageError};
-use kuberaft_runtime::internal::transport::internal::dialled;
+use kuberaft_runtime::dialled;
 use kuberaft_server::config::{ListenPlace, NodeSettings};
 use kuberaft_server::lifecycle::Program;
 use kuberaft_server::recovery::{PeerSources, Presence, RecoveryError, RecoveryTarget, survey};

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use kuberaft_core::plant::Planted;
-use kuberaft_runtime::internal::transport;
+use kuberaft_runtime::transport;
 use kuberaft_server::config::Span;
 use kuberaft_sim::faults::FaultKind;
 use kuberaft_sim::lies::WireCodec;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use clap::Args;
 use futures_util::FutureExt;
 use kuberaft_archiver::{ArchiveMetrics, ArchiveRunError, ArchiverSettings, Shelf, run_archiver};
-use kuberaft_backup::internal::ArchiveSchedule;
+use kuberaft_backup::ArchiveSchedule;
 use kuberaft_server::config::{Size, Span};
 use tokio::sync::Notify;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::Args;
-use kuberaft_backup::internal::{Keyring, generate_key};
+use kuberaft_backup::{Keyring, generate_key};
 
 use super::super::CliError;
 use super::super::file::{failed, refuse_to_replace};

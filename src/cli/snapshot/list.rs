@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kuberaft_archiver::{Shelf, ShelfStore};
-use kuberaft_backup::internal::{Inventory, ListedBackup, LogReach, inventory};
+use kuberaft_backup::{Inventory, ListedBackup, LogReach, inventory};
 use kuberaft_client::types::Revision;
 use kuberaft_replica::replica::snapshot::file::About;
 use serde::Serialize;

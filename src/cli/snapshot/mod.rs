@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use kuberaft_archiver::{ArchiveNotice, ArchiveObserver, Restorable, open_either, resolve};
-use kuberaft_backup::internal::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
+use kuberaft_backup::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
 use kuberaft_client::types::{ClusterId, Name, Revision};
 use kuberaft_core::membership::LONG_REVISION;
 use kuberaft_replica::replica::snapshot::file::{About, Totals};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use indicatif::{HumanBytes, ProgressBar};
 use kuberaft_archiver::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
-use kuberaft_backup::internal::{ArchiverEvent, Backup, RestoreNotice, rfc3339};
+use kuberaft_backup::{ArchiverEvent, Backup, RestoreNotice, rfc3339};
 use kuberaft_client::types::Revision;
 use kuberaft_node::service::ServiceSettings;
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use clap::Args;
 use kuberaft_archiver::{ReadError, StoredState};
-use kuberaft_backup::internal::{Keyring, RestoreGoal, RestorePoint};
+use kuberaft_backup::{Keyring, RestoreGoal, RestorePoint};
 use kuberaft_client::types::ClusterId;
 
 use super::super::CliError;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kuberaft_archiver::{ClusterAccess, Shelf, SnapshotSink, confirm, download, finish, prune};
-use kuberaft_backup::internal::Retention;
+use kuberaft_backup::Retention;
 use kuberaft_client::client::Consistency;
 use kuberaft_server::config::Span;
 

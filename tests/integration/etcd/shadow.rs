@@ -30,7 +30,7 @@ fn check_hash_of_snapshot(etcd: &Etcd) {
     // etcd's hash of an empty store depends on how far a compaction has come, and a lease may expire in between.
     until("the snapshot has etcd's hash", || {
         fs::write(&path, runtime().block_on(save(&etcd.ports[0].address()))).unwrap();
-        let ours = kuberaft_backup::internal::hash_of_snapshot(&path).unwrap();
+        let ours = kuberaft_backup::hash_of_snapshot(&path).unwrap();
         let theirs = etcd.call("maintenance/hashkv", &json!({}));
         (theirs["hash"] == ours.hash && revision_of(&theirs) == ours.revision.0).then_some(())
     });

@@ -11,9 +11,9 @@ use kuberaft_core::membership::{
 };
 use kuberaft_core::raft::Configuration;
 use kuberaft_replica::replica::snapshot::{Chunk, Header, Receive, SnapshotRefused};
-use kuberaft_runtime::internal::supervision::Tasks;
-use kuberaft_runtime::internal::transport;
-use kuberaft_runtime::internal::transport::{
+use kuberaft_runtime::supervision::Tasks;
+use kuberaft_runtime::transport;
+use kuberaft_runtime::transport::{
     BootstrapStore, Neighbours, OnLost, PeerDirectory, PeerService, Peers, PeersContext, ReplicaPort,
     Resolver, StoreError, TransportSettings,
 };
@@ -129,7 +129,9 @@ pub(crate) fn impersonate(
         socket.bind(address.parse().unwrap()).unwrap();
         let listener = socket.listen(64).unwrap();
         let stopped = async { drop(stopped.await) };
-        transport::serve(listener, service, stopped).await.unwrap();
+        transport::serve_peers(kuberaft_runtime::PortListener::Tcp(listener), service, stopped)
+            .await
+            .unwrap();
     });
     stop
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::{LogIndex, Revision};
+
 use super::entry_id::EntryId;
 use super::object::LogObject;
 use super::ports::StoreFailure;
-use crate::kv::internal::WallTime;
-use crate::replica::snapshot::file::About;
-use crate::types::{LogIndex, Revision};
 
 /// A backup whose head was read. Any backup of the cluster can serve as a base; it belongs to each timeline that has its entry.
 #[derive(Clone, Debug, PartialEq, Eq)]

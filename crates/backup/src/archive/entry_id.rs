@@ -3,10 +3,9 @@
 use std::num::NonZeroU32;
 
 use crc32c::{crc32c, crc32c_append};
-
-use crate::raft::{Entry, Payload};
-use crate::replica::snapshot::file::About;
-use crate::types::{LogIndex, LogTime, Term};
+use kuberaft_core::raft::{Entry, Payload};
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::{LogIndex, LogTime, Term};
 
 /// An index, and checksums of the entry there.
 ///

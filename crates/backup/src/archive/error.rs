@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_types::types::{LogIndex, Revision};
+
 use super::ports::StoreFailure;
 use crate::calendar::{rfc3339, utc};
-use crate::kv::internal::WallTime;
 use crate::names::{PREFIX, SUFFIX};
-use crate::types::{LogIndex, Revision};
 
 /// Why an archive does not give the state that was asked for.
 #[derive(Debug, thiserror::Error)]

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::{ClusterId, LogIndex, Revision};
+
 use super::catalog::{Base, Item};
 use super::object::LogObject;
 use super::plan::expiry::may_be_base;
@@ -9,8 +12,6 @@ use super::plan::route::{Evidence, Router};
 use super::ports::{ArchiveStore, StoreFailure};
 use super::reader::{ArchiveReader, unless_unavailable};
 use crate::names::{Backup, sort};
-use crate::replica::snapshot::file::About;
-use crate::types::{ClusterId, LogIndex, Revision};
 
 /// The backups of a store.
 #[derive(Debug, Default)]

@@ -16,12 +16,12 @@
 //! A heartbeat has no entries, so `first` is `last + 1`. Its name ends in `.alive`, and its content means nothing.
 
 use bytes::Bytes;
+use kuberaft_core::kv::internal::{ClockPeriod, WallTime};
+use kuberaft_core::raft::NUMBER_MAX;
+use kuberaft_replica::replica::archive::{ArchiveError, ArchivePage};
+use kuberaft_types::types::{ClusterId, LogIndex, Revision};
 
 use super::entry_id::EntryId;
-use crate::kv::internal::{ClockPeriod, WallTime};
-use crate::raft::NUMBER_MAX;
-use crate::replica::archive::{ArchiveError, ArchivePage};
-use crate::types::{ClusterId, LogIndex, Revision};
 
 /// One history of a cluster. The archiver begins the next when the cluster's log no longer continues the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

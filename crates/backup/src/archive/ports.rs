@@ -8,11 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::LocalBoxStream;
-
-use crate::kv::internal::WallTime;
-use crate::replica::archive::{ArchivePage, Replay, ReplayGoal};
-use crate::replica::snapshot::file::About;
-use crate::types::{ClusterId, LogIndex};
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_replica::replica::archive::{ArchivePage, Replay, ReplayGoal};
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::{ClusterId, LogIndex};
 
 /// The cause of a failure, for a message.
 pub type FailureCause = Arc<dyn Error + Send + Sync>;

@@ -8,6 +8,9 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, FuturesOrdered};
 use futures_util::{FutureExt, StreamExt};
+use kuberaft_replica::replica::archive::{ArchiveError, ArchivePage};
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::{ClusterId, LogIndex};
 
 use super::catalog::{Catalog, Item, ItemState, Soundness};
 use super::entry_id::EntryId;
@@ -15,9 +18,6 @@ use super::object::{LogObject, ObjectError, claimed_end, entry_at};
 use super::plan::route::Route;
 use super::ports::{ArchiveStore, StoreFailure, StoreFailureKind, StoredFile};
 use crate::names::Backup;
-use crate::replica::archive::{ArchiveError, ArchivePage};
-use crate::replica::snapshot::file::About;
-use crate::types::{ClusterId, LogIndex};
 
 /// Requests at a time, other than those for the log.
 pub(super) const PARALLEL_REQUESTS: usize = 8;

@@ -4,6 +4,11 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use crc32c::crc32c_append;
+use kuberaft_core::kv::access::{Access, Role, User};
+use kuberaft_core::kv::internal::{OwnerRecord, StateRecord, StateView, empty_rows, whole_records};
+use kuberaft_core::kv::{LeaseRecord, Row, View};
+use kuberaft_replica::replica::snapshot::file::Save;
+use kuberaft_types::types::Revision;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use ring::digest::{Context, SHA256};
@@ -12,11 +17,6 @@ use super::bolt::{BoltLayout, BoltWriter, Item};
 use super::messages::mvccpb::KeyValue;
 use super::messages::{authpb, key_value, leasepb, permission_message, signed};
 use super::schema::{self, KEY_BUCKET, extras, revision_key};
-use crate::kv::access::{Access, Role, User};
-use crate::kv::internal::{OwnerRecord, StateRecord, StateView, empty_rows, whole_records};
-use crate::kv::{LeaseRecord, Row, View};
-use crate::replica::snapshot::file::Save;
-use crate::types::Revision;
 
 /// Bytes that are handed out at a time.
 const PIECE_BYTES: usize = 256 << 10;
@@ -223,8 +223,9 @@ fn role((name, role): (&String, &Role)) -> Item {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{LeaseId, RowRevision};
+
     use super::*;
-    use crate::types::{LeaseId, RowRevision};
 
     #[test]
     fn a_stub_has_the_hash_and_the_size_of_its_whole_row() {

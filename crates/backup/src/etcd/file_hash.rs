@@ -5,6 +5,8 @@ use std::fs::File;
 use std::path::Path;
 
 use crc32c::crc32c_append;
+use kuberaft_replica::replica::snapshot::file::FileError;
+use kuberaft_types::types::{Revision, RowRevision};
 use prost::Message;
 use ring::digest::{SHA256, digest};
 
@@ -13,8 +15,6 @@ use super::import::{NO_REVISION, compact_revision, verify};
 use super::messages::mvccpb::KeyValue;
 use super::schema::{KEY_BUCKET, REVISION_BYTES, revision};
 use crate::follow::ports::SourceHash;
-use crate::replica::snapshot::file::FileError;
-use crate::types::{Revision, RowRevision};
 
 #[derive(Default)]
 struct KeyFate {

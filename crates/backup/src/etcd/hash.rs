@@ -2,12 +2,12 @@
 //! migration can be checked.
 
 use crc32c::crc32c_append;
+use kuberaft_core::kv::internal::{compacted_rows_at, empty_rows};
+use kuberaft_core::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
+use kuberaft_types::types::Revision;
 
 use super::export::hash_row;
 use super::schema::{KEY_BUCKET, revision_key};
-use crate::kv::internal::{compacted_rows_at, empty_rows};
-use crate::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
-use crate::types::Revision;
 
 /// The hash of all rows up to the revision `at`, by revision, as etcd computes it (`server/storage/mvcc/hash.go`). Of what the
 /// compaction left, only the rows that are still there at `at` count; but all of them if there is no key at `at`.

@@ -6,6 +6,18 @@ use std::fs::File;
 use std::io::{self, PipeReader, Read};
 use std::path::Path;
 
+use kuberaft_core::kv::access::Access;
+use kuberaft_core::kv::follow::seeded;
+use kuberaft_core::kv::internal::{AccessRecord, StateMachine, StateRecord, with_etcd_remains};
+use kuberaft_core::kv::{LeaseRecord, Row, Store, View};
+use kuberaft_core::raft::{Configuration, FEATURE_LEVEL, Snapshot};
+use kuberaft_replica::replica::snapshot::Cut;
+use kuberaft_replica::replica::snapshot::file::{About, FileError, Save};
+use kuberaft_replica::storage::state::internal::Scratch;
+use kuberaft_types::types::{
+    ClusterId, FeatureLevel, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session,
+    Term,
+};
 use prost::Message;
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
@@ -14,20 +26,8 @@ use super::messages::leasepb;
 use super::messages::mvccpb::KeyValue;
 use super::schema::{self, KEY_BUCKET, REVISION_BYTES, extras, revision};
 use super::{limits, member, users};
-use crate::kv::access::Access;
-use crate::kv::follow::seeded;
-use crate::kv::internal::{AccessRecord, StateMachine, StateRecord, with_etcd_remains};
-use crate::kv::{LeaseRecord, Row, Store, View};
-use crate::raft::{Configuration, FEATURE_LEVEL, Snapshot};
-use crate::replica::snapshot::Cut;
-use crate::replica::snapshot::file::{About, FileError, Save};
 use crate::restore::error::RestoreError;
-use crate::storage::state::internal::Scratch;
 use crate::stream::piped;
-use crate::types::{
-    ClusterId, FeatureLevel, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session,
-    Term,
-};
 
 /// The whole state counts as the effect of one entry.
 const FIRST: LogPosition = LogPosition { index: LogIndex(1), term: Term(1) };

@@ -1,10 +1,9 @@
 //! What a sound etcd may hold and kuberaft cannot: very large values, and very long keys.
 
+use kuberaft_core::kv::internal::{StateMachine, StateRecord, StateView};
+use kuberaft_core::kv::{Row, RowChange, Store, View};
+use kuberaft_replica::replica::snapshot::CHUNK_BYTES_MAX;
 use kuberaft_types::internal::shown_key;
-
-use crate::kv::internal::{StateMachine, StateRecord, StateView};
-use crate::kv::{Row, RowChange, Store, View};
-use crate::replica::snapshot::CHUNK_BYTES_MAX;
 
 /// Bytes of key and value together. A row of this size fits into one chunk of a snapshot, as it must to reach a new member.
 pub(crate) const ROW_BYTES_MAX: usize = CHUNK_BYTES_MAX - 128;

@@ -6,10 +6,11 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kuberaft_replica::replica::snapshot::file::FileError;
+
 use super::bolt::Bolt;
 use super::schema;
 use super::wal::{LogScan, LoggedChange};
-use crate::replica::snapshot::file::FileError;
 
 const V2_WARNING: &str = "this etcd has held keys of the v2 API. They are left out, and kuberaft does not serve that API: move their clients to v3 first";
 const ADVICE: &str = "Start etcd on it, with enough members for a quorum, stop it with SIGTERM once it has caught up, and import it again";

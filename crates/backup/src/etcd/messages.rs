@@ -1,11 +1,11 @@
-//! The protobuf messages that etcd stores in its database. `kuberaft_node::etcd` re-exports them, so they are released.
+//! The protobuf messages that etcd stores in its database.
 
 use bytes::Bytes;
+use kuberaft_core::kv::access::{Permission, Rights};
+use kuberaft_core::kv::{Keys, Row};
 
 use self::authpb::permission::Type;
 use self::mvccpb::KeyValue;
-use crate::kv::access::{Permission, Rights};
-use crate::kv::{Keys, Row};
 
 /// Keys and their changes.
 #[allow(missing_docs, clippy::pedantic, reason = "generated code")]

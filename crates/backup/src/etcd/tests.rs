@@ -2,13 +2,14 @@
 
 use std::io::Read as _;
 
+use kuberaft_core::kv::internal::StateMachine;
+use kuberaft_core::kv::{Action, Condition, Keys, RangeRequest, Row, Store, Txn};
+use kuberaft_replica::replica::snapshot::file::SnapshotReader;
+use kuberaft_types::types::{LogIndex, LogTime, Revision};
+
 use super::hash::{etcd_compaction_hash, etcd_hash};
 use super::import::EtcdSnapshot;
-use crate::kv::internal::StateMachine;
-use crate::kv::{Action, Condition, Keys, RangeRequest, Row, Store, Txn};
-use crate::replica::snapshot::file::SnapshotReader;
 use crate::restore::error::RestoreError;
-use crate::types::{LogIndex, LogTime, Revision};
 
 /// What `etcdctl snapshot save` wrote of an etcd 3.7.3 with leases, deletions and a compaction.
 const SAVED: &[u8] = include_bytes!("saved.db");

@@ -1,13 +1,14 @@
 //! etcd's users and roles, and whether it asks for them.
 
+use kuberaft_core::kv::Keys;
+use kuberaft_core::kv::access::{Access, Declaration, DeclaredUser, Permission, Rights};
+use kuberaft_replica::replica::snapshot::file::FileError;
 use prost::Message;
 
 use super::bolt::Bolt;
-use super::messages::authpb::{self, permission::Type};
+use super::messages::authpb::permission::Type;
+use super::messages::authpb::{self};
 use super::schema;
-use crate::kv::Keys;
-use crate::kv::access::{Access, Declaration, DeclaredUser, Permission, Rights};
-use crate::replica::snapshot::file::FileError;
 
 type Take<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), String> + 'a;
 

@@ -5,13 +5,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select, try_join_all};
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowStep, is_provisional};
+use kuberaft_types::types::{LeaseId, Revision};
 
 use super::pacing::BRIEF_HASH_BYTES;
 use super::ports::{FollowHost, FollowSource, SourceHash};
 use super::{FollowBug, FollowError, Round};
-use crate::kv::View;
-use crate::kv::follow::{FollowChange, FollowFault, FollowStep, is_provisional};
-use crate::types::{LeaseId, Revision};
 
 const LEASE_CALLS_AT_ONCE: usize = 30;
 const LEASES_PER_ENTRY: usize = 16_384;
@@ -75,8 +75,8 @@ impl<H: FollowHost> Round<'_, H> {
             )),
             Some(found) if view.access().with_users_of(&found) != *view.access() => {
                 // Any user of a fenced etcd 3.5 can make itself root. The fence is checked last, so the users are from before it.
-                let is_trusted = self.extras.guards_users_when_fenced(&self.source).await?
-                    || self.source.fences().await?.is_empty();
+                let is_trusted =
+                    self.source.guards_users_when_fenced().await? || self.source.fences().await?.is_empty();
                 if is_trusted { self.step(FollowStep::Users(found.into())).await } else { Ok(()) }
             }
             _ => Ok(()),
@@ -94,7 +94,7 @@ impl<H: FollowHost> Round<'_, H> {
             self.catch_up().await?;
             self.host.view().await
         };
-        match select(self.extras.hash_of_large(&self.source), pin!(early)).await {
+        match select(Box::pin(self.source.hash_of_large()), pin!(early)).await {
             Either::Left((hash, _)) => Ok((hash?, None)),
             Either::Right((early, hash)) => Ok((hash.await?, early.ok())),
         }

@@ -1,8 +1,8 @@
 //! Why a call to the source, or a step of a follower, has failed.
 
-use crate::kv::TxnError;
-use crate::kv::follow::FollowFault;
-use crate::types::ClusterId;
+use kuberaft_core::kv::TxnError;
+use kuberaft_core::kv::follow::FollowFault;
+use kuberaft_types::types::ClusterId;
 
 /// Only after [`FollowError::Lost`] may a forwarded write have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

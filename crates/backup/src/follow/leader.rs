@@ -4,11 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kuberaft_core::kv::follow::{FollowChange, FollowPhase, SourceLink};
 
-use super::extras::FollowExtras;
 use super::ports::{FollowEvent, FollowHost};
 use super::{FollowError, FollowTask, Round, pacing, promotion, succession};
-use crate::kv::follow::{FollowChange, FollowPhase, SourceLink};
 
 /// A round that has lasted this long was no failed attempt, however it ends.
 const LONG_ROUND: Duration = Duration::from_mins(10);
@@ -16,7 +15,6 @@ const LONG_ROUND: Duration = Duration::from_mins(10);
 /// What the tasks of one leader share.
 struct FollowLeader<'a, H: FollowHost> {
     host: &'a H,
-    extras: &'a dyn FollowExtras<H::Source>,
     verify_interval: Duration,
     /// The watch was opened again. A restored etcd keeps its ID, so only the hash tells whether it is still the same store.
     wants_hash: AtomicBool,
@@ -33,15 +31,10 @@ struct TaskMemory {
 }
 
 /// Does the leader's work until it is dropped.
-pub async fn lead_with<H: FollowHost>(
-    host: &H,
-    extras: &dyn FollowExtras<H::Source>,
-    verify_interval: Duration,
-) {
+pub async fn lead<H: FollowHost>(host: &H, verify_interval: Duration) {
     use FollowTask::{Mirror, Promotion, Upkeep, Users, Verification};
     let leader = FollowLeader {
         host,
-        extras,
         verify_interval,
         wants_hash: AtomicBool::new(true),
         hashed_epoch: AtomicU64::new(0),
@@ -62,7 +55,7 @@ impl<H: FollowHost> FollowLeader<'_, H> {
             let (began, revision) = (host.now(), host.revision());
             let result = match state.following() {
                 Some(link) => self.run(task, link, failures, &mut memory).await,
-                None if task == FollowTask::Promotion => succession::settle(host, self.extras, &state).await,
+                None if task == FollowTask::Promotion => succession::settle(host, &state).await,
                 None => Ok(()),
             };
             let error = result.err().filter(|error| *error != FollowError::Superseded);
@@ -110,7 +103,7 @@ impl<H: FollowHost> FollowLeader<'_, H> {
             return Ok(());
         }
         let source = self.host.connect(Some(link.cluster_id)).await?;
-        let round = Round { host: self.host, extras: self.extras, source, link };
+        let round = Round { host: self.host, source, link };
         match task {
             FollowTask::Mirror => round.mirror(&self.wants_hash, failures).await,
             FollowTask::Promotion => round.promote(&self.hashed_epoch).await,
@@ -145,7 +138,7 @@ impl<H: FollowHost> FollowLeader<'_, H> {
         let is_in_doubt = self.wants_hash.load(Ordering::Relaxed);
         let time = pacing::time_to_next_hash(
             self.verify_interval,
-            self.extras.stretches_verification(),
+            self.host.stretches_verification(),
             is_in_doubt,
             bytes,
         );

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
+use kuberaft_core::kv::follow::{FollowChange, FollowFault, MirroredRevision};
+use kuberaft_core::kv::internal::AbridgedRevision;
 
 use super::ports::{Call, FollowEvent, FollowHost, FollowSource};
 use super::{FollowError, FollowTask, Round, pacing, source_revision};
 use crate::etcd::limits::ROW_BYTES_MAX;
-use crate::kv::follow::{FollowChange, FollowFault, MirroredRevision};
-use crate::kv::internal::AbridgedRevision;
 
 /// An entry takes no further revision beyond this size.
 const BATCH_BYTES: usize = 1 << 20;
@@ -111,7 +111,7 @@ impl<H: FollowHost> Round<'_, H> {
                     if abridged.size_bytes() > ENTRY_BYTES_MAX {
                         return Err(FollowFault::TooLarge(abridged.revision()).into());
                     }
-                    self.insist(|| self.extras.propose_abridged(abridged.clone())).await?;
+                    self.insist(|| self.host.propose_abridged(abridged.clone())).await?;
                     continue;
                 }
             }

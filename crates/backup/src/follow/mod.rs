@@ -1,13 +1,12 @@
 //! Follows another cluster through etcd's API, and takes over from it.
 //!
 //! Nothing here does I/O or reads a clock: a node and the simulator both implement [`ports`]. The leader runs [`lead`], and each
-//! member passes its clients' requests through [`route`]. All that must survive a crash is [replicated](crate::kv::follow), so any
+//! member passes its clients' requests through [`route`]. All that must survive a crash is [replicated](kuberaft_core::kv::follow), so any
 //! task may be dropped at any point, and two leaders may run at once.
 #![allow(clippy::missing_errors_doc, reason = "each variant of `FollowError` says what it means")]
 
 mod copying;
 mod error;
-pub(crate) mod extras;
 pub(crate) mod fence;
 pub(crate) mod leader;
 mod mirror;
@@ -17,14 +16,13 @@ mod promotion;
 mod routing;
 mod succession;
 
-use std::time::Duration;
+use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowStep, SourceLink};
+use kuberaft_types::types::Revision;
 
 pub use self::error::FollowError;
-use self::extras::{FollowExtras, NoExtras};
+pub use self::leader::lead;
 use self::ports::{FollowEvent, FollowHost, FollowSource};
 pub use self::routing::{RequestKind, catch_up, route};
-use crate::kv::follow::{FollowChange, FollowFault, FollowStep, SourceLink};
-use crate::types::Revision;
 
 /// The ID of a fence that was raised by hand.
 pub const MANUAL_FENCE: u64 = 1;
@@ -64,14 +62,8 @@ impl FollowBug {
 /// One round of a task, on one connection to the source and in one epoch.
 struct Round<'a, H: FollowHost> {
     host: &'a H,
-    extras: &'a dyn FollowExtras<H::Source>,
     source: H::Source,
     link: &'a SourceLink,
-}
-
-/// Does the leader's work until it is dropped.
-pub async fn lead(host: &impl FollowHost, verify_interval: Duration) {
-    leader::lead_with(host, &NoExtras, verify_interval).await;
 }
 
 impl<H: FollowHost> Round<'_, H> {

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::access::Access;
+use kuberaft_core::kv::follow::{FollowChange, FollowState, MirroredRevision};
+use kuberaft_core::kv::internal::AbridgedRevision;
+use kuberaft_types::types::{ClusterId, LeaseId, Revision};
 
 use super::{FollowBug, FollowError, FollowTask};
-use crate::kv::View;
-use crate::kv::access::Access;
-use crate::kv::follow::{FollowChange, FollowState, MirroredRevision};
-use crate::types::{ClusterId, LeaseId, Revision};
 
 /// A call through a port.
 pub trait Call<T>: Future<Output = Result<T, FollowError>> + Send {}
@@ -39,6 +40,8 @@ pub trait FollowSource: Send + Sync {
     fn watch(&self, from: Revision) -> impl Call<SourceChanges>;
     /// Hashes the member's present state.
     fn hash(&self) -> impl Call<SourceHash>;
+    /// Does the same for a large store, whose writes must not wait for it.
+    fn hash_of_large(&self) -> impl Call<SourceHash>;
     /// Lists the leases.
     fn leases(&self) -> impl Call<Vec<LeaseId>>;
     /// Returns the TTL with which a lease was granted, unless it has ended.
@@ -49,7 +52,11 @@ pub trait FollowSource: Send + Sync {
     fn state(&self) -> impl Call<FollowState>;
     /// Lists the IDs of the `CORRUPT` alarms.
     fn fences(&self) -> impl Call<Vec<u64>>;
-    /// Raises or lifts one.
+    /// Sends a write that would change nothing, and returns whether a fence has refused it.
+    fn refuses_writes(&self) -> impl Call<bool>;
+    /// Returns whether only administrators can change users while the source is fenced.
+    fn guards_users_when_fenced(&self) -> impl Call<bool>;
+    /// Raises or lifts a fence.
     fn set_fence(&self, id: u64, is_raised: bool) -> impl Call<()>;
 }
 
@@ -74,6 +81,12 @@ pub trait FollowHost: Sync {
     fn reach(&self, revision: Revision) -> impl Call<()>;
     /// Replicates a change, and waits until this member has applied it.
     fn propose(&self, change: FollowChange) -> impl Call<()>;
+    /// Does the same for a revision that is too large for one change.
+    fn propose_abridged(&self, revision: AbridgedRevision) -> impl Call<()>;
+    /// Returns whether the last attempt to connect has reached a server, which refused the login.
+    fn is_login_refused(&self) -> impl Future<Output = bool> + Send;
+    /// Returns whether the time between two comparisons of hashes is a default, which may grow with the store.
+    fn stretches_verification(&self) -> bool;
     /// Computes etcd's hash, off the threads that serve clients.
     fn hash(&self, view: View, at: Revision) -> impl Call<u32>;
     /// Reads a monotonic clock.

@@ -3,11 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kuberaft_core::kv::follow::{FollowPhase, FollowStep, SourceLink};
+
 use super::fence::{fence_id, foreign_fence, is_raised_by};
 use super::pacing::BRIEF_HASH_BYTES;
 use super::ports::{FollowHost, FollowSource};
 use super::{FollowBug, FollowError, FollowTask, Round};
-use crate::kv::follow::{FollowPhase, FollowStep, SourceLink};
 
 /// A promotion that keeps failing is given up. It would block all writes, or complete when nobody expects it any more.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -78,7 +79,7 @@ impl<H: FollowHost> Round<'_, H> {
         if self.host.state().following().is_none_or(|link| link.epoch != self.link.epoch) {
             return Err(FollowError::Superseded);
         }
-        if !self.extras.guards_users_when_fenced(&self.source).await? {
+        if !self.source.guards_users_when_fenced().await? {
             // The last chance for such a source.
             self.copy_users().await?;
         }
@@ -103,7 +104,7 @@ impl<H: FollowHost> Round<'_, H> {
             ));
         }
         // In etcd 3.5, only the latest alarm has an effect, although all of them are listed.
-        if !self.extras.refuses_writes(&self.source).await? {
+        if !self.source.refuses_writes().await? {
             return Err(FollowError::Blocked(
                 "the source takes writes in spite of the fence, as etcd 3.5 does after the alarm NOSPACE: make room there first".into(),
             ));

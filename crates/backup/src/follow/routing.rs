@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use kuberaft_core::kv::follow::SourceLink;
+
 use super::ports::{Call, FollowHost};
 use super::{FollowBug, FollowError, source_revision};
-use crate::kv::follow::SourceLink;
 
 /// A promotion ends the pause early.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

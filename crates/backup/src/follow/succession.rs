@@ -4,19 +4,15 @@
 //! login shows that a cluster is running there, and is reported. Any other failure to connect, also of the TLS handshake, counts as
 //! a primary that is still away.
 
-use super::extras::FollowExtras;
+use kuberaft_core::kv::follow::{FollowChange, FollowPhase, FollowState, SourceLink};
+use kuberaft_types::types::{ClusterId, Revision};
+
 use super::fence::fence_id;
 use super::ports::{FollowHost, FollowSource};
 use super::{FollowError, MANUAL_FENCE};
-use crate::kv::follow::{FollowChange, FollowPhase, FollowState, SourceLink};
-use crate::types::{ClusterId, Revision};
 
 /// Does one round for a cluster that follows nothing.
-pub(super) async fn settle<H: FollowHost>(
-    host: &H,
-    extras: &dyn FollowExtras<H::Source>,
-    state: &FollowState,
-) -> Result<(), FollowError> {
+pub(super) async fn settle<H: FollowHost>(host: &H, state: &FollowState) -> Result<(), FollowError> {
     if state.fences.iter().any(|id| *id != MANUAL_FENCE) {
         return resume(host).await;
     }
@@ -24,7 +20,7 @@ pub(super) async fn settle<H: FollowHost>(
     let Some(link) = state.link.as_ref().filter(|_| state.fences.is_empty()) else { return Ok(()) };
     let other = match host.connect(None).await {
         Ok(other) => other,
-        Err(error) if matches!(link.phase, FollowPhase::Forced(_)) && extras.is_login_refused().await => {
+        Err(error) if matches!(link.phase, FollowPhase::Forced(_)) && host.is_login_refused().await => {
             return Err(FollowError::Blocked(format!(
                 "a cluster is running at the old primary's address and may take writes, but cannot be fenced: {error}"
             )));

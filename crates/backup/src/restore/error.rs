@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::membership::WasRemoved;
-use crate::replica::snapshot::file::FileError;
-use crate::storage::StorageError;
+use kuberaft_core::membership::WasRemoved;
+use kuberaft_replica::replica::snapshot::file::FileError;
+use kuberaft_replica::storage::StorageError;
 
 /// Why nothing was restored.
 #[derive(Debug, thiserror::Error)]

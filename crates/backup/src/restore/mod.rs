@@ -11,19 +11,19 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use kuberaft_core::kv::internal::OldFences;
+use kuberaft_core::membership::{Refounding, RefoundingSource, first_revision, refound};
+use kuberaft_core::raft::Snapshot;
+use kuberaft_replica::replica::snapshot::file::{About, SnapshotReader, Totals};
+use kuberaft_replica::storage::internal::NewState;
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{AuditRecord, Cause, Checkpoint, Lock, NewData, Place, Remake};
+use kuberaft_types::types::{ClusterId, LogPosition, NodeId, Revision};
+
 use self::error::RestoreError;
 use self::ownership::Ownership;
 use self::succeeding::{OldState, SucceedingState};
-use crate::kv::internal::OldFences;
-use crate::membership::{Refounding, RefoundingSource, first_revision, refound};
-use crate::raft::Snapshot;
-use crate::replica::snapshot::file::{About, SnapshotReader, Totals};
-use crate::storage::internal::NewState;
-use crate::storage::wal::Options;
-use crate::storage::{AuditRecord, Cause, Checkpoint, Lock, NewData, Place, Remake};
-use crate::types::{ClusterId, LogPosition, NodeId, Revision};
 
-// Released as `kuberaft::recovery::Restored`, so it cannot gain a field.
 /// What `snapshot restore` did.
 #[derive(Clone, Debug)]
 pub struct Restored {
@@ -117,7 +117,7 @@ impl<'a> OpenBackup<'a> {
                 "snapshot {} needs feature level {needed}, and this version supports {}: restore it with a newer version, or \
                  choose a backup from before the upgrade was finalized",
                 file.display(),
-                crate::raft::FEATURE_LEVEL
+                kuberaft_core::raft::FEATURE_LEVEL
             );
             return Err(io::Error::new(io::ErrorKind::Unsupported, why).into());
         }

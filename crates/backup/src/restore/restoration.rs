@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use kuberaft_replica::storage::Lock;
+use kuberaft_replica::storage::internal::{Invocation, Marker};
+use kuberaft_types::types::ClusterId;
+
 use super::ownership::Ownership;
 use super::{ClaimedDirectory, RestoreError};
-use crate::storage::Lock;
-use crate::storage::internal::{Invocation, Marker};
-use crate::types::ClusterId;
 
 /// A data directory that is locked and marked for a restore. No node starts on it if this process is killed.
 pub struct Restoration {

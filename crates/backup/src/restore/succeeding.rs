@@ -1,13 +1,13 @@
 //! Adapts the old cluster's state while it is written for the new one: its tokens, its fences, and its last revision.
 
-use crate::kv::access::ACCESS_LEVEL;
-use crate::kv::internal::{
+use kuberaft_core::kv::access::ACCESS_LEVEL;
+use kuberaft_core::kv::internal::{
     AccessRecord, ClockReading, OldFences, StateRecord, TIME_LEVEL, TimeMark, WallTime, without_logins,
 };
-use crate::membership::Refounding;
-use crate::storage::StorageError;
-use crate::storage::internal::StagingArea;
-use crate::types::{LogIndex, LogTime, Revision};
+use kuberaft_core::membership::Refounding;
+use kuberaft_replica::storage::StorageError;
+use kuberaft_replica::storage::internal::StagingArea;
+use kuberaft_types::types::{LogIndex, LogTime, Revision};
 
 /// The state that a new cluster is made of.
 #[derive(Clone, Copy)]

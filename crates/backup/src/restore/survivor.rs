@@ -2,17 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use kuberaft_core::kv::internal::{OldFences, StateRecord, StateView, whole_records};
+use kuberaft_core::membership::Refounding;
+use kuberaft_replica::replica::recovery::Survivor;
+use kuberaft_replica::storage::internal::{NewState, StagingArea};
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{AuditRecord, Cause, Lock, NewData, Place, Remake};
+use kuberaft_types::types::ClusterId;
+
 use super::error::RestoreError;
 use super::ownership::Ownership;
 use super::succeeding::{OldState, SucceedingState};
 use super::{checkpoint, raised, record, warnings};
-use crate::kv::internal::{OldFences, StateRecord, StateView, whole_records};
-use crate::membership::Refounding;
-use crate::replica::recovery::Survivor;
-use crate::storage::internal::{NewState, StagingArea};
-use crate::storage::wal::Options;
-use crate::storage::{AuditRecord, Cause, Lock, NewData, Place, Remake};
-use crate::types::ClusterId;
 
 /// How a new cluster succeeds the one that a surviving node was a member of.
 pub struct Succession {
@@ -54,7 +55,7 @@ impl Succession {
         for record in whole_records(
             survivor.view.state_records().chain(may_have_forked.then_some(StateRecord::Compaction(revision))),
         ) {
-            staging.write(&[record.map_err(crate::storage::StorageError::from)?])?;
+            staging.write(&[record.map_err(kuberaft_replica::storage::StorageError::from)?])?;
         }
         staging.seal()?;
         let covered = checkpoint(survivor.snapshot, revision, &plan);

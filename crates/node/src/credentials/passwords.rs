@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_runtime::time_slice::in_background;
 use kuberaft_types::types::Password;
 use ring::hmac;
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard, oneshot};

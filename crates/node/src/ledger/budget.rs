@@ -278,7 +278,7 @@ impl Budget {
 
     /// Whether the process has so much memory that clients get less.
     pub(crate) fn is_resident_high(&self, least_bytes: usize) -> bool {
-        kuberaft_runtime::internal::resident_bytes()
+        kuberaft_runtime::resident_bytes()
             .is_some_and(|resident| resident > resident_bytes_max(self.0.total.limit()).max(least_bytes))
     }
 

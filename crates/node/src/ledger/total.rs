@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use kuberaft_runtime::internal::resident_bytes;
+use kuberaft_runtime::resident_bytes;
 
 use crate::settings::ServiceSettings;
 

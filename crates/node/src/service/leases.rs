@@ -10,8 +10,7 @@ use kuberaft_core::kv::{
     Action, Command, IdempotencyKey, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission,
     TxnResult, View, Work,
 };
-use kuberaft_runtime::internal::driver::internal::InternalHandle;
-use kuberaft_runtime::internal::driver::{Handle, Refusal, RefusalReason, WriteSource};
+use kuberaft_runtime::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use kuberaft_types::types;
 use kuberaft_types::types::{Consistency, LeaseId, Revision};
 use tokio::sync::{mpsc, oneshot};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use kuberaft_client::tls::Port;
 use kuberaft_core::internal::{Ailment, Condition, Currency, FindingCode, MemberState, News};
-use kuberaft_runtime::internal::driver;
-use kuberaft_runtime::internal::supervision::ThreadMonitor;
+use kuberaft_runtime::driver;
+use kuberaft_runtime::supervision::ThreadMonitor;
 use kuberaft_types::types::NodeId;
 use tokio::sync::{mpsc, watch};
 

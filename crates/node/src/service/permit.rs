@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::access::{AccessError, Principal};
-use kuberaft_runtime::internal::driver::WriteSource;
+use kuberaft_runtime::driver::WriteSource;
 use kuberaft_types::internal::shown_name;
 use kuberaft_types::types::LogIndex;
 

@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::MemberState;
 use kuberaft_core::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
-use kuberaft_runtime::internal::driver::MemoryReplica;
+use kuberaft_runtime::driver::MemoryReplica;
 use kuberaft_types::types::NodeId;
 
 use super::members::ListenToMember;
@@ -50,7 +50,7 @@ impl Service {
             metrics: Metrics::new(),
             directory,
             connected_for: None,
-            urls: kuberaft_runtime::internal::MemberUrls::default(),
+            urls: kuberaft_runtime::MemberUrls::default(),
             auth,
             audit,
         });
@@ -60,8 +60,8 @@ impl Service {
 
     /// Watches threads that a test plays.
     #[cfg(test)]
-    pub fn watch_sample_threads(&self) -> kuberaft_runtime::internal::supervision::ThreadMonitor {
-        let threads = kuberaft_runtime::internal::supervision::ThreadMonitor::default();
+    pub fn watch_sample_threads(&self) -> kuberaft_runtime::supervision::ThreadMonitor {
+        let threads = kuberaft_runtime::supervision::ThreadMonitor::default();
         self.watch_threads(threads.clone());
         threads
     }
@@ -76,7 +76,7 @@ impl Service {
         let oversight = Arc::clone(&self.oversight);
         tokio::spawn(async move {
             while replica.revision().has_changed().is_ok() {
-                let began = kuberaft_runtime::internal::driver::now();
+                let began = kuberaft_runtime::driver::now();
                 let is_confirmed = replica.status().leader.is_some()
                     && replica.read_barrier(Duration::from_mins(1)).await.is_ok();
                 if is_confirmed {
@@ -93,7 +93,7 @@ impl Service {
         let administrator = Arc::new(Administration::alone(replica));
         self.start_with(replica.handle.clone(), administrator, no_members(), true);
         self.oversight.publish(Arc::new(MemberState {
-            confirmed: Some(kuberaft_runtime::internal::driver::now()),
+            confirmed: Some(kuberaft_runtime::driver::now()),
             ..MemberState::default()
         }));
     }

@@ -12,7 +12,7 @@ use kuberaft_core::kv::{Action, Command, Condition, Keys, OpResult, Store, Txn};
 use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, JoinOrigin, ToLeader,
 };
-use kuberaft_runtime::internal::driver::{
+use kuberaft_runtime::driver::{
     Change, Member, MemoryReplica, NewMember, Refusal, RefusalReason, ReplicaStatus, WriteOutcome,
 };
 use kuberaft_types::types::{Consistency, LogIndex, LogTime, NodeId, Revision};

@@ -62,7 +62,7 @@ impl SourceConnection {
     }
 
     /// Returns whether a fence refuses the deletion of an empty range. A put could raise the alarm `NOSPACE` instead.
-    pub(crate) async fn refuses_writes(&self) -> Result<bool, FollowError> {
+    pub(crate) async fn probe_fence(&self) -> Result<bool, FollowError> {
         let nothing =
             pb::DeleteRangeRequest { key: "\0\x01".into(), range_end: "\0\0".into(), prev_kv: false };
         match self.call::<_, pb::DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", nothing, PATIENT).await
@@ -93,6 +93,21 @@ impl SourceConnection {
 }
 
 impl FollowSource for SourceConnection {
+    async fn hash_of_large(&self) -> Result<SourceHash, FollowError> {
+        match self.kind().await? {
+            SourceKind::Kuberaft => self.hash().await,
+            SourceKind::Etcd | SourceKind::Etcd35 => self.hash_of_snapshot().await,
+        }
+    }
+
+    async fn refuses_writes(&self) -> Result<bool, FollowError> {
+        self.probe_fence().await
+    }
+
+    async fn guards_users_when_fenced(&self) -> Result<bool, FollowError> {
+        Ok(self.kind().await? != SourceKind::Etcd35)
+    }
+
     fn cluster_id(&self) -> ClusterId {
         self.cluster_id
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::SourceHash;
-use kuberaft_backup::internal::{EtcdSnapshot, hash_of_snapshot};
+use kuberaft_backup::{EtcdSnapshot, hash_of_snapshot};
 use kuberaft_core::kv::access::Access;
 use kuberaft_replica::storage::space::free_bytes;
 use tokio::sync::Mutex;
@@ -112,10 +112,9 @@ impl SourceConnection {
         let _file = place.users.lock().await;
         let snapshot = self.download().await?;
         let path = snapshot.0.clone();
-        let hashed = spawn_blocking(move || {
-            kuberaft_runtime::internal::time_slice::in_background(|| hash_of_snapshot(&path))
-        })
-        .await;
+        let hashed =
+            spawn_blocking(move || kuberaft_runtime::time_slice::in_background(|| hash_of_snapshot(&path)))
+                .await;
         hashed.map_err(|error| place.failed(error))?.map_err(|error| place.failed(error))
     }
 

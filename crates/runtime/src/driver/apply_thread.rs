@@ -7,7 +7,17 @@ use std::sync::mpsc::{Receiver, RecvError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use kuberaft_client::metrics::{IntGauge, Metrics, MutexMeter};
 use kuberaft_core::internal::StageTimer;
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::raft::{ApplyInput, Event, Refusal, RefusalReason};
+use kuberaft_replica::replica::archive::StateStamp;
+use kuberaft_replica::replica::internal::{BatchApply, BatchOutput, HistoryCut};
+use kuberaft_replica::replica::turn::ApplyJob;
+use kuberaft_replica::replica::{Apply, ApplyError};
+use kuberaft_types::types;
+use kuberaft_types::types::{LogIndex, Revision};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 
@@ -21,16 +31,7 @@ use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
 use super::stamps::Stamps;
 use super::{clock, unix_ms};
-use crate::kv::View;
-use crate::kv::internal::StateRecord;
-use crate::metrics::{IntGauge, Metrics, MutexMeter};
-use crate::raft::{ApplyInput, Event, Refusal, RefusalReason};
-use crate::replica::archive::StateStamp;
-use crate::replica::internal::{BatchApply, BatchOutput, HistoryCut};
-use crate::replica::turn::ApplyJob;
-use crate::replica::{Apply, ApplyError};
 use crate::supervision::Beat;
-use crate::types::{self, LogIndex, Revision};
 
 /// After this time without a job, the node counts as idle.
 const IDLE_AFTER: Duration = Duration::from_millis(5);

@@ -5,22 +5,22 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError, bounded};
+use kuberaft_client::metrics::{IntGauge, Metrics};
 use kuberaft_core::internal::StageTimer;
+use kuberaft_core::kv::internal::StoredBytes;
+use kuberaft_core::raft::Event;
+use kuberaft_replica::replica::Checkpointer;
+use kuberaft_replica::replica::internal::{BatchChanges, CheckpointWork};
+use kuberaft_replica::storage::files::Files;
+use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_types::types::Instant;
 
 use super::clock::now;
 use super::messages::Completion;
 use super::repair_thread::Caretaker;
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SnapshotInbox;
-use crate::kv::internal::StoredBytes;
-use crate::metrics::{IntGauge, Metrics};
-use crate::raft::Event;
-use crate::replica::Checkpointer;
-use crate::replica::internal::{BatchChanges, CheckpointWork};
-use crate::storage::files::Files;
-use crate::storage::internal::CheckpointStore;
 use crate::time_slice;
-use crate::types::Instant;
 
 /// The thread is woken before its time once so many batches wait, or so many bytes came; it takes this many at once at
 /// most.

@@ -2,10 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_types::types::Instant;
 use rustix::time::{ClockId, clock_gettime};
-
-use crate::kv::internal::WallTime;
-use crate::types::Instant;
 
 #[cfg(target_os = "linux")]
 const CLOCK: ClockId = ClockId::Boottime;

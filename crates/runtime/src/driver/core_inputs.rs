@@ -1,20 +1,21 @@
-//! The core's inputs that the released events cannot carry. Any thread may give one, and the core's next turn takes it, which comes
+//! The core's inputs that are no events. Any thread may give one, and the core's next turn takes it, which comes
 //! within a heartbeat. A later input replaces an earlier one of its kind, so nobody ever waits for room in a queue.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use kuberaft_core::raft::Configuration;
+use kuberaft_core::raft::internal::{Advice, Input};
+use kuberaft_replica::replica::internal::{
+    Circumstances, DiskRoom, LogExtent, inform, request_upkeep, set_circumstances,
+};
+use kuberaft_replica::replica::turn::Dispatcher;
+use kuberaft_types::types::{LogIndex, NodeId};
+
 use super::clock;
 use super::messages::Callers;
 use super::repair_thread::locked;
-use crate::raft::Configuration;
-use crate::raft::internal::{Advice, Input};
-use crate::replica::internal::{
-    Circumstances, DiskRoom, LogExtent, inform, request_upkeep, set_circumstances,
-};
-use crate::replica::turn::Dispatcher;
-use crate::types::{LogIndex, NodeId};
 
 #[derive(Default)]
 pub(super) struct CoreInputs {

@@ -12,6 +12,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bounded};
+use kuberaft_client::metrics::MutexMeter;
+use kuberaft_core::raft;
+use kuberaft_core::raft::internal::Input;
+use kuberaft_core::raft::{HaltReason, PeerStatus, RoleName};
+use kuberaft_replica::replica::internal::inform;
+use kuberaft_replica::replica::turn::{ApplyJob, Dispatcher, End, Task};
+use kuberaft_types::types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
 use tokio::sync::Notify;
 
 use super::apply_thread::Applier;
@@ -20,14 +27,8 @@ use super::messages::{Callers, Completion, Deliveries, FromPeer, LogJob, Receipt
 use super::observe::Observer;
 use super::shutdown::ReplicaFailure;
 use super::{ReplicaStatus, Send, clock};
-use crate::metrics::MutexMeter;
-use crate::raft::internal::Input;
-use crate::raft::{self, HaltReason, PeerStatus, RoleName};
-use crate::replica::internal::inform;
-use crate::replica::turn::{ApplyJob, Dispatcher, End, Task};
 use crate::supervision::Beat;
 use crate::time_slice;
-use crate::types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
 
 /// Time between updates of a leader's peers in the status.
 const PEERS_INTERVAL: Duration = Duration::from_millis(100);

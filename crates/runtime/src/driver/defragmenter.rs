@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use crate::kv::View;
-use crate::kv::internal::Relocation;
-use crate::replica::Apply;
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::internal::Relocation;
+use kuberaft_replica::replica::Apply;
+use kuberaft_types::types::Revision;
+
 use crate::resident::resident_bytes;
-use crate::types::Revision;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// Until a pass is repeated that had to leave many rows in place.

@@ -7,11 +7,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use kuberaft_core::raft::Observation;
+use kuberaft_core::raft::internal::Succession;
 use serde::Serialize;
 use tokio::sync::{broadcast, watch};
-
-use crate::raft::Observation;
-use crate::raft::internal::Succession;
 
 /// Events that are kept for listeners who come back, and how far a listener may lag.
 const KEPT: usize = 256;
@@ -142,8 +141,9 @@ impl EventStream {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{LogIndex, NodeId, Term};
+
     use super::*;
-    use crate::types::{LogIndex, NodeId, Term};
 
     fn lost(peer: u64) -> Observation {
         Observation::PeerLost { peer: NodeId(peer) }

@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crossbeam_channel::TrySendError;
+use kuberaft_client::metrics::{IntCounter, Metered, Metrics, MutexMeter};
+use kuberaft_core::raft::{Refusal, RefusalReason};
 
 use super::core_thread::CoreSender;
 use super::doorbell::Doorbell;
 use super::messages::{Callers, Request};
-use crate::metrics::{IntCounter, Metered, Metrics, MutexMeter};
-use crate::raft::{Refusal, RefusalReason};
 
 /// With this many, the core begins while the runtime reads further requests.
 const REQUESTS_MAX: usize = 128;

@@ -1,41 +1,39 @@
 //! What the rest of the process may ask of a running replica.
 
-pub(super) mod internal;
+mod calls;
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use crossbeam_channel::{Sender, TrySendError};
+use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::Stage;
+use kuberaft_core::kv;
+use kuberaft_core::raft::LatestTerms;
+use kuberaft_core::raft::internal::Succession;
+// What a handle's users need of the core.
+pub use kuberaft_core::raft::{
+    AdminRefusal, Change, Configuration, Entry, Member, NewMember, Observation, Payload, PeerStatus, Refusal,
+    RefusalReason, RoleName, WriteOutcome,
+};
+use kuberaft_replica::replica::SharedStore;
+pub use kuberaft_replica::replica::snapshot::file::Save;
+pub use kuberaft_replica::replica::turn::WriteSource;
+pub use kuberaft_replica::replica::{LogPage, StoreGuard, StoreSummary};
+use kuberaft_types::types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Revision, Term};
 use tokio::sync::{oneshot, watch};
 
-use self::internal::InternalHandle;
 use super::clock;
 use super::core_thread::CoreSender;
 pub use super::events::{EventStream, Events, NextEvent, Observed, unix_ms};
 use super::gathering::{Gathering, reason};
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub use super::memory_replica::MemoryReplica;
 use super::messages::{Callers, LogRead, Request};
 use super::samples::Samples;
 pub use super::samples::{Sample, SampleStream};
 use super::stamps::Stamps;
 use super::supervised::ReplicaLinks;
-use crate::kv;
-use crate::metrics::Metrics;
-use crate::raft::LatestTerms;
-use crate::raft::internal::Succession;
-// What a handle's users need of the core.
-pub use crate::raft::{
-    AdminRefusal, Change, Configuration, Entry, Member, NewMember, Observation, Payload, PeerStatus, Refusal,
-    RefusalReason, RoleName, WriteOutcome,
-};
-use crate::replica::SharedStore;
-pub use crate::replica::snapshot::file::Save;
-pub use crate::replica::turn::WriteSource;
-pub use crate::replica::{LogPage, StoreGuard, StoreSummary};
-use crate::types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Revision, Term};
 
 /// Beyond a request's own deadline, which the core keeps: only a stuck process is later than that.
 const GRACE: Duration = Duration::from_millis(500);
@@ -114,7 +112,6 @@ impl ReplicaStatus {
 #[cfg(any(test, feature = "fuzzing"))]
 impl ReplicaStatus {
     /// Node 1 of cluster 7, as it starts: nothing is in its log, and nobody leads.
-    #[doc(hidden)]
     #[must_use]
     pub fn sample() -> Self {
         Self {
@@ -231,7 +228,10 @@ impl Handle {
         self.stale_snapshot(timeout).await
     }
 
-    pub(crate) async fn cut(&self, timeout: Duration) -> Result<crate::replica::snapshot::Cut, Refusal> {
+    pub(crate) async fn cut(
+        &self,
+        timeout: Duration,
+    ) -> Result<kuberaft_replica::replica::snapshot::Cut, Refusal> {
         let (reply, answer) = oneshot::channel();
         self.ask(Request::Cut { reply })?;
         await_answer(answer, timeout).await

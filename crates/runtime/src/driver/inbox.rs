@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_channel::Sender;
+use kuberaft_core::raft::{Event, Message};
+use kuberaft_replica::replica::snapshot;
+use kuberaft_replica::replica::snapshot::Receive;
+use kuberaft_types::types::{NodeId, ProposalId};
 
 use super::core_thread::CoreSender;
 use super::messages::{Completion, FromPeer};
-use crate::raft::{Event, Message};
-use crate::replica::snapshot::{self, Receive};
-use crate::types::{NodeId, ProposalId};
 
 /// The bytes of peers' messages that wait for the core.
 #[derive(Clone)]
@@ -129,11 +130,11 @@ pub fn note_news(replica: &super::Handle, inbox: &Inbox, peer: NodeId, news: Pee
 mod tests {
     use bytes::Bytes;
     use crossbeam_channel::bounded;
+    use kuberaft_core::raft::Signal;
+    use kuberaft_replica::replica::snapshot::{Chunk, Header, SnapshotRefused};
 
     use super::*;
     use crate::driver::core_thread::SharedCore;
-    use crate::raft::Signal;
-    use crate::replica::snapshot::{Chunk, Header, SnapshotRefused};
 
     struct NoSnapshots;
 

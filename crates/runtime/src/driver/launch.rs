@@ -4,7 +4,17 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, RwLock};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
+use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::Stage;
+use kuberaft_core::kv::internal::stored_bytes;
+use kuberaft_replica::replica::internal::{ReplicaParts, StartSettings, segment_bytes, start_replica};
+use kuberaft_replica::replica::recovery::RecoveredReplica;
+use kuberaft_replica::replica::turn::{Credits, LaneLimits};
+use kuberaft_replica::replica::{Apply, ReplicaLog, SharedStore};
+use kuberaft_replica::storage::files::{Files, OsFiles};
+use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_replica::storage::state::internal::SledStore;
+use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::sync::watch;
 
 use super::apply_thread::{self, Applier, ApplyOutlets};
@@ -22,19 +32,7 @@ use super::{
     DriverSettings, FreeBytes, Handle, Inbox, Outlets, RunningReplica, checkpoint, clock, inbox, log_thread,
     messages, scrub_thread, segments_thread,
 };
-use crate::kv::internal::stored_bytes;
-use crate::metrics::Metrics;
-use crate::replica::Apply;
-use crate::replica::ReplicaLog;
-use crate::replica::SharedStore;
-use crate::replica::internal::{ReplicaParts, StartSettings, segment_bytes, start_replica};
-use crate::replica::recovery::RecoveredReplica;
-use crate::replica::turn::{Credits, LaneLimits};
-use crate::storage::files::{Files, OsFiles};
-use crate::storage::internal::CheckpointStore;
-use crate::storage::state::internal::SledStore;
 use crate::time_slice;
-use crate::types::{ClusterId, NodeId};
 
 /// Batches of changes that may wait for the checkpoint.
 const CHECKPOINT_QUEUE: usize = 1024;

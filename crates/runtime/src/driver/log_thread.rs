@@ -7,7 +7,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use crossbeam_channel::Sender;
+use kuberaft_client::metrics::IntGauge;
 use kuberaft_core::internal::{Ration, StageTimer};
+use kuberaft_core::raft::Event;
+use kuberaft_replica::replica::internal::{DiskVerdict, log_extent, note_log_failure};
+use kuberaft_replica::replica::{LogOutput, ReplicaLog};
+use kuberaft_replica::storage::files::Files;
+use kuberaft_replica::storage::internal::CheckpointStore;
 
 use super::Send;
 use super::checkpoint::SizeGauge;
@@ -16,12 +22,6 @@ use super::core_thread::CoreSender;
 use super::messages::{Completion, LogJob, LogRead, SegmentJob};
 use super::repair_thread::{Caretaker, ROUND_INTERVAL, locked};
 use super::shutdown::ReplicaFailure;
-use crate::metrics::IntGauge;
-use crate::raft::Event;
-use crate::replica::internal::{DiskVerdict, log_extent, note_log_failure};
-use crate::replica::{LogOutput, ReplicaLog};
-use crate::storage::files::Files;
-use crate::storage::internal::CheckpointStore;
 use crate::supervision::Beat;
 
 /// The sizes of the log.

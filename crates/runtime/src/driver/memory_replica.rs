@@ -10,6 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, bounded};
+use kuberaft_client::metrics::Metrics;
+use kuberaft_core::kv::internal::StateMachine;
+use kuberaft_core::kv::{Store, Submission};
+use kuberaft_core::raft::Snapshot;
+use kuberaft_replica::replica::SharedStore;
+use kuberaft_replica::replica::snapshot::Cut;
+use kuberaft_types::types::{ClusterId, LogIndex, LogTime, NodeId, Revision, Session, Term};
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::core_thread::SharedCore;
@@ -19,13 +26,6 @@ use super::{
     Configuration, Entry, Events, Handle, LogPage, Member, Observation, Payload, Refusal, ReplicaStatus,
     RoleName,
 };
-use crate::kv::internal::StateMachine;
-use crate::kv::{Store, Submission};
-use crate::metrics::Metrics;
-use crate::raft::Snapshot;
-use crate::replica::SharedStore;
-use crate::replica::snapshot::Cut;
-use crate::types::{ClusterId, LogIndex, LogTime, NodeId, Revision, Session, Term};
 
 /// A write that waits at the closed gate.
 type WaitingWrite = (Bytes, WriteReply);

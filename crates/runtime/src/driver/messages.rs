@@ -5,17 +5,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
+use kuberaft_core::kv::internal::SubmitResult;
+use kuberaft_core::raft::{AdminRefusal, Event, LogInput, Refusal};
+use kuberaft_replica::replica::LogPage;
+use kuberaft_replica::replica::snapshot::Cut;
+pub(super) use kuberaft_replica::replica::turn::{Completion, Request};
+use kuberaft_replica::replica::turn::{Waiters, WriteSource};
+use kuberaft_replica::storage::wal::{Preparation, SegmentRemoval};
+use kuberaft_types::types::LogIndex;
 use tokio::sync::oneshot;
 
 use super::inbox::Room;
-use crate::kv::internal::SubmitResult;
-use crate::raft::{AdminRefusal, Event, LogInput, Refusal};
-use crate::replica::LogPage;
-use crate::replica::snapshot::Cut;
-pub(super) use crate::replica::turn::{Completion, Request};
-use crate::replica::turn::{Waiters, WriteSource};
-use crate::storage::wal::{Preparation, SegmentRemoval};
-use crate::types::LogIndex;
 
 /// Callers wait at the other ends of channels.
 pub(super) enum Callers {}

@@ -49,41 +49,28 @@ use std::time::Duration;
 
 pub use clock::now;
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub use handle::MemoryReplica;
-/// The earlier name of [`WriteOutcome`], for programs that use `api::client`.
-#[doc(hidden)]
-pub use handle::WriteOutcome as Outcome;
 pub use handle::{
     AdminRefusal, Change, Configuration, Entry, EventStream, Events, Handle, LogPage, Member, NewMember,
     NextEvent, Observation, Observed, Payload, PeerStatus, Refusal, RefusalReason, ReplicaStatus, RoleName,
     Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, WriteSource, unix_ms,
 };
 pub use inbox::Inbox;
+use kuberaft_core::raft::Message;
+pub use kuberaft_core::raft::internal::ElectionCause;
+use kuberaft_replica::storage::space::Space;
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_types::types::NodeId;
 pub use shutdown::{ReplicaFailure, RunningReplica};
 pub use snapshots::SendSnapshot;
 pub use space_thread::FreeBytes;
 
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::{Replica, start, start_on_disk, start_on_disk_with};
-use crate::raft::Message;
-use crate::storage::space::Space;
-use crate::storage::wal::Options;
-use crate::types::NodeId;
-
-/// For the other crates of the workspace. Not part of the API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::clock::wall_time;
-    pub use super::handle::internal::InternalHandle;
-    pub use super::inbox::{PeerNews, note_news};
-    pub(crate) use super::launch::launch;
-    pub use super::launch::{ReplicaHost, launch_on_disk};
-    #[cfg(any(test, feature = "fuzzing"))]
-    pub use super::memory_replica::cluster::MemoryCluster;
-    pub use super::supervised::{SupervisedReplica, replica_facts};
-    pub use crate::raft::internal::ElectionCause;
-}
+pub use crate::driver::clock::wall_time;
+pub use crate::driver::inbox::{PeerNews, note_news};
+pub use crate::driver::launch::{ReplicaHost, launch_on_disk};
+#[cfg(any(test, feature = "fuzzing"))]
+pub use crate::driver::memory_replica::cluster::MemoryCluster;
+pub use crate::driver::supervised::{SupervisedReplica, replica_facts};
 
 /// Limits and intervals of the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use kuberaft_client::metrics::{IntGauge, Metrics, MutexMeter};
+use kuberaft_core::raft::internal::{rejects_growth, succession};
+use kuberaft_core::raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
+use kuberaft_replica::replica::Core;
+use kuberaft_replica::replica::internal::checkpointed;
+use kuberaft_replica::replica::turn::WriteStages;
+use kuberaft_types::types::{Instant, LogIndex, NodeId};
+
 use super::events::Events;
 use super::{OnConfiguration, clock};
-use crate::metrics::{IntGauge, Metrics, MutexMeter};
-use crate::raft::internal::{rejects_growth, succession};
-use crate::raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
-use crate::replica::Core;
-use crate::replica::internal::checkpointed;
-use crate::replica::turn::WriteStages;
-use crate::types::{Instant, LogIndex, NodeId};
 
 /// Time between updates of what is shown of each peer.
 const PEERS_INTERVAL: Duration = Duration::from_millis(200);

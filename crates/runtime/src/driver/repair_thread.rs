@@ -4,22 +4,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
+use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::{DiskFault, RepairKind, StageTimer};
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::internal::{GIVE_UP_DISK_AFTER, ValueCache, ValueError};
+use kuberaft_replica::replica::internal::{note_log_failure, tend_log};
+use kuberaft_replica::replica::{ReplicaLog, SharedStore};
+use kuberaft_replica::storage::StorageError;
+use kuberaft_replica::storage::files::Files;
+use kuberaft_replica::storage::internal::{CheckpointStore, SegmentCheck, disk_fault, segment_checks};
+use kuberaft_replica::storage::state::internal::{SledStore, with_sled};
 use tokio::sync::Notify;
 
 use super::clock;
 use super::core_inputs::CoreInputs;
 use super::log_thread::LogReport;
 use super::shutdown::ReplicaFailure;
-use crate::kv::View;
-use crate::kv::internal::{GIVE_UP_DISK_AFTER, ValueCache, ValueError};
-use crate::metrics::Metrics;
-use crate::replica::internal::{note_log_failure, tend_log};
-use crate::replica::{ReplicaLog, SharedStore};
-use crate::storage::StorageError;
-use crate::storage::files::Files;
-use crate::storage::internal::{CheckpointStore, SegmentCheck, disk_fault, segment_checks};
-use crate::storage::state::internal::{SledStore, with_sled};
 
 pub(super) const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// Rounds between two checks that all files are there.

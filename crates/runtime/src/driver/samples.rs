@@ -7,13 +7,13 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use kuberaft_core::raft::{Message, MessageSummary, Signal};
+use kuberaft_types::types::{Instant, NodeId};
 use serde::Serialize;
 use tokio::sync::broadcast;
 
 use super::events::unix_ms;
 use super::{Send, SendSnapshot, clock};
-use crate::raft::{Message, MessageSummary, Signal};
-use crate::types::{Instant, NodeId};
 
 /// Time between two samples of heartbeats, and on average between two of other messages, in microseconds.
 const INTERVAL_MICROS: u64 = 40_000;
@@ -172,7 +172,7 @@ impl Drop for SampleStream {
 /// Whether the message is part of an election: there are few of them, and each one counts.
 fn is_of_election(message: &Message) -> bool {
     match message {
-        Message::Promise(promise) => matches!(promise, crate::raft::Promise::VoteGranted { .. }),
+        Message::Promise(promise) => matches!(promise, kuberaft_core::raft::Promise::VoteGranted { .. }),
         Message::Signal(signal) => matches!(
             signal,
             Signal::PreVote(_)
@@ -186,13 +186,14 @@ fn is_of_election(message: &Message) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{ProposalId, Term};
+
     use super::*;
-    use crate::types::{ProposalId, Term};
 
     fn heartbeat_reply() -> Message {
         let round = Signal::RoundEcho {
             term: Term(3),
-            session: crate::types::Session(1),
+            session: kuberaft_types::types::Session(1),
             round: 1,
             stickiness_ms: 0,
         };

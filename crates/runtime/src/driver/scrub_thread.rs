@@ -5,19 +5,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::{
+    GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ValueError, ValueFault, scrub_rows,
+};
+use kuberaft_replica::storage::StorageError;
+use kuberaft_replica::storage::data_dir::internal::ScrubPlace;
+use kuberaft_replica::storage::files::Files;
+use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_replica::storage::state::internal::{SledPart, scrub_sled, with_sled};
+use kuberaft_replica::storage::wal::Pacer;
+use kuberaft_types::types::LogIndex;
+
 use super::repair_thread::{Caretaker, ROUND_INTERVAL, locked};
 use super::shutdown::ReplicaFailure;
 use super::{unix_ms, value_cache};
-use crate::kv::Row;
-use crate::kv::internal::{GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ValueError, ValueFault, scrub_rows};
-use crate::storage::StorageError;
-use crate::storage::data_dir::internal::ScrubPlace;
-use crate::storage::files::Files;
-use crate::storage::internal::CheckpointStore;
-use crate::storage::state::internal::{SledPart, scrub_sled, with_sled};
-use crate::storage::wal::Pacer;
 use crate::time_slice;
-use crate::types::LogIndex;
 
 /// Bytes per second: usually, and after a read has met damage.
 const CALM_RATE: u64 = 4 << 20;

@@ -4,14 +4,14 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Select};
+use kuberaft_client::metrics::IntGauge;
+use kuberaft_replica::storage::StorageError;
+use kuberaft_replica::storage::files::Files;
+use kuberaft_replica::storage::internal::pause_after;
+use kuberaft_replica::storage::wal::{Preparation, SegmentRemoval};
 
 use super::messages::SegmentJob;
 use super::shutdown::ReplicaFailure;
-use crate::metrics::IntGauge;
-use crate::storage::StorageError;
-use crate::storage::files::Files;
-use crate::storage::internal::pause_after;
-use crate::storage::wal::{Preparation, SegmentRemoval};
 
 /// One removal pauses for at most this long in all, so that it keeps up with the log.
 const PAUSES_MAX: Duration = Duration::from_secs(1);

@@ -6,13 +6,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
+use kuberaft_replica::replica::Unappliable;
+use kuberaft_replica::storage::StorageError;
+use kuberaft_types::types::LogIndex;
 use tokio::sync::mpsc;
 
 use super::messages::{Callers, Request};
-use crate::replica::Unappliable;
-use crate::storage::StorageError;
 use crate::supervision::{Beat, ThreadMonitor};
-use crate::types::LogIndex;
 
 /// Why a replica stopped by itself.
 #[derive(Debug, thiserror::Error)]
@@ -200,9 +200,10 @@ impl RunningReplica {
 mod tests {
     use std::path::Path;
 
+    use kuberaft_core::kv::CommandError;
+    use kuberaft_types::types::{LogPosition, Term};
+
     use super::*;
-    use crate::kv::CommandError;
-    use crate::types::{LogPosition, Term};
 
     #[test]
     fn lost_data_is_damage_that_a_restart_does_not_mend() {

@@ -4,8 +4,14 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
+use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::{Ration, SnapshotIntake};
+use kuberaft_replica::replica::internal::{intake, set_gate, set_replaced_bytes};
+use kuberaft_replica::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
+use kuberaft_replica::storage::StorageError;
+use kuberaft_replica::storage::internal::CheckpointStore;
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::{NodeId, StagedId};
 use tokio::sync::Notify;
 
 use super::ReplicaStatus;
@@ -14,12 +20,6 @@ use super::messages::Completion;
 use super::repair_thread::locked;
 use super::shutdown::{ReplicaFailure, Reporter};
 use super::space_thread::FreeBytes;
-use crate::metrics::Metrics;
-use crate::replica::internal::{intake, set_gate, set_replaced_bytes};
-use crate::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
-use crate::storage::StorageError;
-use crate::storage::internal::CheckpointStore;
-use crate::types::{NodeId, StagedId};
 
 /// For so long, a whole snapshot waits here until the supervisor has recorded it. To resume, its sender would read all values again.
 const GATE_PATIENCE: Duration = Duration::from_secs(3);

@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use kuberaft_client::metrics::{IntGauge, Metrics};
 use kuberaft_core::internal::Ration;
+use kuberaft_core::raft::Event;
+use kuberaft_replica::replica::internal::{DiskMeasurement, DiskPolicy, DiskVerdict};
+use kuberaft_replica::storage::StorageError;
+use kuberaft_replica::storage::space::{SpaceChange, Volume};
 
 use super::checkpoint::CheckpointReport;
 use super::core_inputs::CoreInputs;
 use super::messages::Completion;
 use super::repair_thread::locked;
-use crate::metrics::{IntGauge, Metrics};
-use crate::raft::Event;
-use crate::replica::internal::{DiskMeasurement, DiskPolicy, DiskVerdict};
-use crate::storage::StorageError;
-use crate::storage::space::{SpaceChange, Volume};
 
 /// Time between two ticks of an idle replica.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::replica::archive::StateStamp;
-use crate::types::LogIndex;
+use kuberaft_replica::replica::archive::StateStamp;
+use kuberaft_types::types::LogIndex;
 
 /// Seconds with writes that are remembered. An archiver that is further behind gets no times for its entries.
 const STAMPS_MAX: usize = 20_000;

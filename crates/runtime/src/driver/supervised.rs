@@ -6,19 +6,18 @@ use std::sync::{Arc, Mutex};
 use kuberaft_core::internal::{
     KnownDamage, Ration, ReplicaFacts, SnapshotIntake, Stage, StageTimer, StorageFacts,
 };
+use kuberaft_core::kv::internal::{Repairs, stored_bytes, verify_values};
+use kuberaft_core::raft::internal::{Advice, Succession};
+use kuberaft_replica::replica::internal::expected_disk_bytes;
+use kuberaft_replica::storage::state::internal::SledStagingArea;
 use tokio::sync::Notify;
 
 use super::checkpoint::CheckpointReport;
 use super::core_inputs::CoreInputs;
-use super::handle::internal::InternalHandle;
 use super::log_thread::LogReport;
 use super::observe::CoreReport;
 use super::repair_thread::{FoundDamage, locked};
 use super::{Handle, ReplicaStatus, clock};
-use crate::kv::internal::{Repairs, stored_bytes, verify_values};
-use crate::raft::internal::{Advice, Succession};
-use crate::replica::internal::expected_disk_bytes;
-use crate::storage::state::internal::SledStagingArea;
 use crate::time_slice::in_background;
 
 /// The handle's ends of its links to a replica's threads. No thread has this struct: each is given the ends that it uses, and only the

@@ -4,6 +4,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use kuberaft_core::membership::{
+    AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, JoinOrigin, Local, ToLeader,
+    check_new_member, check_peer_addr,
+};
+use kuberaft_core::raft::{Change, NewMember};
+use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex, NodeId};
 use tonic::Status;
 
 use super::dial::{self, DialError, Resolver};
@@ -12,12 +18,6 @@ use super::peers::Peers;
 use super::proto::{self, admin_response};
 use super::service::PeerService;
 use super::settings::TransportSettings;
-use crate::membership::{
-    AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, JoinOrigin, Local, ToLeader,
-    check_new_member, check_peer_addr,
-};
-use crate::raft::{Change, NewMember};
-use crate::types::{ClusterId, FeatureLevel, LogIndex, NodeId};
 
 /// Nodes named in one request: more is refused.
 const NODES_MAX: usize = 64;
@@ -361,24 +361,20 @@ impl Asker<'_> {
         };
         asked.send(AdminRequest::Join { new, origin }).await
     }
-}
 
-/// Asks the member `name` for a change, on behalf of a member that runs no replica.
-///
-/// # Errors
-/// Why it was not done, or that this is not known.
-pub async fn ask_for_change(
-    asker: &Asker<'_>,
-    name: &str,
-    change: Change,
-    expected: LogIndex,
-) -> AdminOutcome {
-    let Asker { local, cluster_id, resolver, settings, .. } = asker;
-    let route = Some(proto::Route::new(*cluster_id, local.node_id, NodeId(0)));
-    let call = proto::AdminCall { route, forwarded: false, again: false, timeout_ms: millis(JOIN_TIMEOUT) };
-    RemoteCall { name, call, peer_urls: Vec::new(), timeout: JOIN_TIMEOUT, resolver, settings }
-        .send(AdminRequest::Change { change, expected: Some(expected) })
-        .await
+    /// Asks the member `name` for a change, on behalf of a member that runs no replica.
+    ///
+    /// # Errors
+    /// Why it was not done, or that this is not known.
+    pub async fn ask_for_change(&self, name: &str, change: Change, expected: LogIndex) -> AdminOutcome {
+        let Asker { local, cluster_id, resolver, settings, .. } = self;
+        let route = Some(proto::Route::new(*cluster_id, local.node_id, NodeId(0)));
+        let call =
+            proto::AdminCall { route, forwarded: false, again: false, timeout_ms: millis(JOIN_TIMEOUT) };
+        RemoteCall { name, call, peer_urls: Vec::new(), timeout: JOIN_TIMEOUT, resolver, settings }
+            .send(AdminRequest::Change { change, expected: Some(expected) })
+            .await
+    }
 }
 
 #[cfg(test)]

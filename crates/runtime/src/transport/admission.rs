@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use kuberaft_client::tls::internal::{CallerCertificate, member_hosts};
+use kuberaft_client::tls::{Acceptor, Wire};
 use tokio::net::lookup_host;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -22,8 +24,6 @@ use super::senders::Neighbours;
 use super::service::PeerService;
 use super::socket_owner::{is_listed, socket_owner};
 use crate::member_urls::UNIX_PREFIX;
-use crate::tls::internal::{CallerCertificate, member_hosts};
-use crate::tls::{Acceptor, Wire};
 
 /// DNS names of one certificate that are looked up.
 const LOOKUPS_MAX: usize = 8;

@@ -4,6 +4,12 @@
 
 use std::pin::Pin;
 
+use kuberaft_core::membership::{
+    AdminError, BootstrapInput, BootstrapRecord, BootstrapStep, Formed, InitialCluster, Intent, Invitation,
+    Local, Permission,
+};
+use kuberaft_types::types;
+use kuberaft_types::types::ClusterId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -14,11 +20,6 @@ use super::question::{Question, Silences};
 use super::senders::Neighbours;
 use super::service::PeerService;
 use super::settings::TransportSettings;
-use crate::membership::{
-    AdminError, BootstrapInput, BootstrapRecord, BootstrapStep, Formed, InitialCluster, Intent, Invitation,
-    Local, Permission,
-};
-use crate::types::{self, ClusterId};
 
 /// Any error of a store.
 pub type StoreError = Box<dyn std::error::Error + Send + Sync>;

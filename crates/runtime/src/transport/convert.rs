@@ -2,17 +2,18 @@
 //! a message that passes cannot break an assumption of the core.
 
 use bytes::Bytes;
-
-use super::proto::{self, forwarded_answer, message::Body, refusal};
-use crate::kv::internal::{command_bytes, proposed_bytes};
-use crate::raft::{
+use kuberaft_core::kv::internal::{command_bytes, proposed_bytes};
+use kuberaft_core::raft::{
     Append, Entry, Message, MessageSize, NUMBER_MAX, Payload, PayloadError, Promise, Refusal, RefusalReason,
     STATE_DIGESTS_MAX, Signal, Unfit, VoteRequest, WriteOutcome,
 };
-use crate::types::{
+use kuberaft_types::types::{
     ClusterId, GroupId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, StateDigest,
     Term,
 };
+
+use super::proto::message::Body;
+use super::proto::{self, forwarded_answer, refusal};
 
 /// Largest gRPC message, in bytes, either way.
 pub const GRPC_BYTES_MAX: usize = 12 << 20;

@@ -1,16 +1,15 @@
 //! From a frame to messages for the core: all checks of what a stream carries.
 
+use kuberaft_core::raft::Message;
+use kuberaft_replica::replica::admission;
+use kuberaft_types::types::{FeatureLevel, NodeId};
 use tonic::Status;
 
-use super::convert;
 use super::outbox::FRAME_MESSAGES_MAX;
 use super::peers::Contact;
-use super::proto;
 use super::senders::is_answered_to_removed;
 use super::service::MessageSink;
-use crate::raft::Message;
-use crate::replica::admission;
-use crate::types::{FeatureLevel, NodeId};
+use super::{convert, proto};
 
 const BULLETIN_BYTES_MAX: usize = 32 << 10;
 

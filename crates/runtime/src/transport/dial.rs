@@ -6,7 +6,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_client::tls;
+use kuberaft_client::tls::Wire;
+use kuberaft_client::tls::internal::is_about_certificate;
+use kuberaft_core::membership::Local;
+use kuberaft_core::membership::internal::{MemberSilence, SilenceCause};
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::{ClusterId, FeatureLevel, NodeId};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -17,18 +23,14 @@ use super::link_task::{LinkExecutor, LinkTask};
 use super::log_limit::LogLimit;
 use super::outbox::Outbox;
 use super::peers::PeersContext;
-use super::proto::{self, peer_client::PeerClient};
+use super::proto::peer_client::PeerClient;
+use super::proto::{self};
 use super::settings::TransportSettings;
 use super::tcp_socket::StreamSocket;
 use crate::channel::{self, Dial};
-use crate::driver::internal::PeerNews;
+use crate::driver::PeerNews;
 use crate::listener::as_stream;
 use crate::member_urls::UNIX_PREFIX;
-use crate::membership::Local;
-use crate::membership::internal::{MemberSilence, SilenceCause};
-use crate::tls::internal::is_about_certificate;
-use crate::tls::{self, Wire};
-use crate::types::{ClusterId, FeatureLevel, NodeId};
 
 /// From a member's name to the addresses, `host:port`, that it may have now, the likeliest first; asked before each
 /// dial, which tries them in turn, the next dial beginning with the next one. The host is then looked up. Empty: none is
@@ -384,7 +386,7 @@ pub(super) struct DialTarget {
     pub(super) outbox: Arc<Outbox>,
     /// The peer has just made contact: it is there, so dial at once.
     pub(super) seen: Arc<Notify>,
-    pub(super) sent_bytes: crate::metrics::IntCounter,
+    pub(super) sent_bytes: kuberaft_client::metrics::IntCounter,
 }
 
 /// Decides which of a peer's addresses an attempt begins with.

@@ -5,15 +5,15 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use kuberaft_core::internal::PeerLink;
+use kuberaft_core::membership::internal::MemberSilence;
+use kuberaft_types::types::{FeatureLevel, NodeId};
 use tokio::sync::watch;
 
 use super::gauges::LinkGauges;
 use super::proto;
-use crate::driver::internal::PeerNews;
+use crate::driver::PeerNews;
 use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
-use crate::membership::internal::MemberSilence;
 use crate::stale_readers::StaleReaders;
-use crate::types::{FeatureLevel, NodeId};
 
 /// Names longer than this are not kept, nor more nodes than `NODES_MAX`: peers may be wrong, not costly.
 const TEXT_BYTES_MAX: usize = 512;
@@ -146,6 +146,41 @@ impl PeerDirectory {
             peers.insert(id, PeerInfo { name, client_addr, peer_addr, version, feature_level });
         }
     }
+
+    /// Returns what the transport knows of a peer.
+    #[must_use]
+    pub fn link_to(&self, id: NodeId) -> PeerLink {
+        // A request to join leaves an entry without a version.
+        let introduced = self.get(id).filter(|peer| !peer.version.is_empty());
+        PeerLink {
+            connected_for: self.connected_for(id),
+            level: introduced.as_ref().map(|peer| peer.feature_level),
+            has_other_version: introduced.is_some_and(|peer| peer.version != env!("CARGO_PKG_VERSION")),
+            silence: self.4.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned(),
+            traffic: self.gauges().traffic(id),
+        }
+    }
+
+    /// Has the streams of it tell their peers while this member has such `readers`.
+    #[must_use]
+    pub fn announcing(mut self, readers: StaleReaders) -> PeerDirectory {
+        self.6 = readers;
+        self
+    }
+
+    /// Returns what changes whenever a stream to a peer opens or closes, or brings a bulletin.
+    #[must_use]
+    pub fn stream_changes(&self) -> watch::Receiver<()> {
+        self.5.subscribe()
+    }
+
+    /// A clone of it with which the streams report what they learn of peers besides their messages.
+    #[must_use]
+    pub fn reporting_news(&self, report: impl Fn(NodeId, PeerNews) + Send + Sync + 'static) -> PeerDirectory {
+        let mut reporting = self.clone();
+        reporting.3 = Some(Arc::new(report));
+        reporting
+    }
 }
 
 fn urls_in(introduction: &proto::Introduction) -> AdvertisedUrls {
@@ -153,20 +188,6 @@ fn urls_in(introduction: &proto::Introduction) -> AdvertisedUrls {
         peer: introduction.peer_urls.clone(),
         client: introduction.client_urls.clone(),
         etcd_port: u16::try_from(introduction.etcd_port).ok().filter(|port| *port != 0),
-    }
-}
-
-/// Returns what the transport knows of a peer.
-#[must_use]
-pub fn link_to(directory: &PeerDirectory, id: NodeId) -> PeerLink {
-    // A request to join leaves an entry without a version.
-    let introduced = directory.get(id).filter(|peer| !peer.version.is_empty());
-    PeerLink {
-        connected_for: directory.connected_for(id),
-        level: introduced.as_ref().map(|peer| peer.feature_level),
-        has_other_version: introduced.is_some_and(|peer| peer.version != env!("CARGO_PKG_VERSION")),
-        silence: directory.4.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned(),
-        traffic: directory.gauges().traffic(id),
     }
 }
 
@@ -183,28 +204,4 @@ pub fn directory_of(urls: MemberUrls) -> PeerDirectory {
         StaleReaders::default(),
         Arc::default(),
     )
-}
-
-/// Has the streams of `directory` tell their peers while this member has such `readers`.
-#[must_use]
-pub fn announcing(mut directory: PeerDirectory, readers: StaleReaders) -> PeerDirectory {
-    directory.6 = readers;
-    directory
-}
-
-/// Returns what changes whenever a stream to a peer opens or closes, or brings a bulletin.
-#[must_use]
-pub fn stream_changes(directory: &PeerDirectory) -> watch::Receiver<()> {
-    directory.5.subscribe()
-}
-
-/// A clone of `directory` with which the streams report what they learn of peers besides their messages.
-#[must_use]
-pub fn reporting_news(
-    directory: &PeerDirectory,
-    report: impl Fn(NodeId, PeerNews) + Send + Sync + 'static,
-) -> PeerDirectory {
-    let mut reporting = directory.clone();
-    reporting.3 = Some(Arc::new(report));
-    reporting
 }

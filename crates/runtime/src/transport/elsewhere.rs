@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_core::membership::internal::PlaceInquiry;
+#[doc(inline)]
+pub use kuberaft_core::membership::internal::{MembershipProblem, MembershipQuery, Misplacement};
+use kuberaft_core::membership::{AdminError, Astray, HelloAnswer, InitialCluster, astray};
+
 use super::administration::Asker;
 use super::dial::Resolver;
 use super::question::{Question, Silences};
-use crate::membership::internal::PlaceInquiry;
-#[doc(inline)]
-pub use crate::membership::internal::{MembershipProblem, MembershipQuery, Misplacement};
-use crate::membership::{AdminError, Astray, HelloAnswer, InitialCluster, astray};
 
 /// Pause between two rounds of questions.
 const ELSEWHERE_INTERVAL: Duration = Duration::from_secs(1);

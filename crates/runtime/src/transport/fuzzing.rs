@@ -3,20 +3,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kuberaft_core::kv::{Command, Condition, Txn};
+use kuberaft_core::raft;
+use kuberaft_core::raft::{
+    ApplyInput, Configuration, Entry, Event, HaltReason, HardState, LogInput, Member, Message, Payload, Raft,
+    Settings,
+};
+use kuberaft_replica::replica::snapshot::Chunk;
+use kuberaft_replica::replica::{Core, CoreOutput, snapshot};
+use kuberaft_types::fuzz_input::Input;
+use kuberaft_types::types::{
+    ClusterId, Instant, LogIndex, LogPosition, LogTime, NodeId, Session, StateDigest, Term,
+};
 use prost::Message as _;
 
 use super::deliver::checked;
 use super::proto;
 use super::snapshot_convert::{chunk_from_wire, chunk_to_wire, header_from_wire, header_to_wire};
-use crate::kv::{Command, Condition, Txn};
-use crate::raft::{
-    self, ApplyInput, Configuration, Entry, Event, HaltReason, HardState, LogInput, Member, Message, Payload,
-    Raft, Settings,
-};
-use crate::replica::snapshot::{self, Chunk};
-use crate::replica::{Core, CoreOutput};
-use crate::types::{ClusterId, Instant, LogIndex, LogPosition, LogTime, NodeId, Session, StateDigest, Term};
-use kuberaft_types::fuzz_input::Input;
 
 /// Entries that the node under test has committed and applied.
 const COMMITTED: u64 = 5;
@@ -171,10 +174,10 @@ pub fn frame_samples() -> Vec<Vec<u8>> {
         election_timeout_ms: 700,
     };
     let vote = raft::VoteRequest { term: Term(4), last: prev, transfer: true, election_timeout_ms: 700 };
-    let answers = vec![(crate::types::ProposalId(1), Ok(prev))];
+    let answers = vec![(kuberaft_types::types::ProposalId(1), Ok(prev))];
     let digests = vec![(LogIndex(COMMITTED), StateDigest { scheme: 1, value: 8 })];
     let (session, round, match_index, stickiness_ms) = (Session(1), 1, LogIndex(6), 0);
-    let id = crate::types::ReadId(1);
+    let id = kuberaft_types::types::ReadId(1);
     let signals: Vec<raft::Signal> = vec![
         raft::Signal::PreVote(vote.clone()),
         raft::Signal::RequestVote(vote),
@@ -183,7 +186,7 @@ pub fn frame_samples() -> Vec<Vec<u8>> {
         raft::Signal::Append(append),
         raft::Signal::AppendRejected { term, session, prev, hint: LogPosition::default() },
         raft::Signal::RoundEcho { term, session, round, stickiness_ms },
-        raft::Signal::Forward { proposals: vec![(crate::types::ProposalId(1), command())] },
+        raft::Signal::Forward { proposals: vec![(kuberaft_types::types::ProposalId(1), command())] },
         raft::Signal::Forwarded { answers },
         raft::Signal::ReadIndex { id },
         raft::Signal::ReadIndexAt { id, term, index: LogIndex(6) },

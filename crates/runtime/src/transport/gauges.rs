@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use kuberaft_core::internal::LinkTraffic;
+use kuberaft_types::types::NodeId;
 
 use super::arrivals::Arrivals;
 use super::tcp_socket::StreamSocket;
-use crate::types::NodeId;
 
 /// It keeps no stream open.
 #[derive(Default)]

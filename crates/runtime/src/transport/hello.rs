@@ -1,9 +1,10 @@
 //! What a node says of itself, from the wire.
 
+use kuberaft_core::membership::{HelloAnswer, RemovedBy};
+use kuberaft_core::raft::{Configuration, MEMBERS_MAX};
+use kuberaft_types::types::{ClusterId, LogIndex, Name, NodeId};
+
 use super::proto;
-use crate::membership::{HelloAnswer, RemovedBy};
-use crate::raft::{Configuration, MEMBERS_MAX};
-use crate::types::{ClusterId, LogIndex, Name, NodeId};
 
 /// Names that are taken from one answer; a cluster has fewer members.
 const TAKEN_MAX: usize = 8 * MEMBERS_MAX;

@@ -1,6 +1,8 @@
 //! Carries what members know about the holders of locks.
 
 use bytes::Bytes;
+use kuberaft_core::raft::Configuration;
+use kuberaft_types::types::{NodeId, Revision};
 use tonic::Status;
 
 use super::dial::{self, DialError};
@@ -9,15 +11,8 @@ use super::peers::Peers;
 use super::proto;
 use super::service::PeerService;
 use crate::holds::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
-use crate::raft::Configuration;
-use crate::types::{NodeId, Revision};
 
 pub(super) type LocalHolds = Box<dyn Fn(HoldsRequest) -> HoldSafety + Send + Sync>;
-
-/// Has `service` pass other members' requests to `respond`.
-pub fn serve_holds(service: &PeerService, respond: LocalHolds) {
-    let _ = service.0.holds.set(respond);
-}
 
 impl PeerService {
     pub(super) async fn on_holds(
@@ -39,28 +34,11 @@ impl PeerService {
             is_spared: safety == HoldSafety::Spared && !peers.has_stale_stream(),
         })
     }
-}
 
-/// Sends `request` to the other members of `configuration`.
-#[must_use]
-pub fn ask_about_holds(
-    peers: &Peers,
-    configuration: &Configuration,
-    is_committed: bool,
-    request: &HoldsRequest,
-) -> HoldsResponses {
-    let own = peers.context().local.node_id;
-    let others = configuration.members().into_keys().filter(|id| *id != own);
-    let mut responses: HoldsResponses = Vec::new();
-    for member in others {
-        let asked = ask(peers.clone(), member, request.clone());
-        responses.push(Box::pin(async { asked.await.unwrap_or(HoldSafety::Unsure) }));
+    /// Has it pass other members' requests to `respond`.
+    pub fn serve_holds(&self, respond: LocalHolds) {
+        let _ = self.0.holds.set(respond);
     }
-    // A delete may also come from a member whose removal is not final, or from a process that has died with it still on the way.
-    if !is_committed || peers.has_stale_stream() {
-        responses.push(Box::pin(async { HoldSafety::Unsure }));
-    }
-    responses
 }
 
 async fn ask(peers: Peers, member: NodeId, request: HoldsRequest) -> Result<HoldSafety, DialError> {
@@ -86,4 +64,28 @@ fn to_wire(held: HeldKey) -> proto::HeldKey {
 fn from_wire(held: &proto::HeldKey) -> HeldKey {
     // A copy, so that a key which is kept does not keep the whole message.
     HeldKey { key: Bytes::copy_from_slice(&held.key), create_revision: Revision(held.create_revision) }
+}
+
+impl Peers {
+    /// Sends `request` to the other members of `configuration`.
+    #[must_use]
+    pub fn ask_about_holds(
+        &self,
+        configuration: &Configuration,
+        is_committed: bool,
+        request: &HoldsRequest,
+    ) -> HoldsResponses {
+        let own = self.context().local.node_id;
+        let others = configuration.members().into_keys().filter(|id| *id != own);
+        let mut responses: HoldsResponses = Vec::new();
+        for member in others {
+            let asked = ask(self.clone(), member, request.clone());
+            responses.push(Box::pin(async { asked.await.unwrap_or(HoldSafety::Unsure) }));
+        }
+        // A delete may also come from a member whose removal is not final, or from a process that has died with it still on the way.
+        if !is_committed || self.has_stale_stream() {
+            responses.push(Box::pin(async { HoldSafety::Unsure }));
+        }
+        responses
+    }
 }

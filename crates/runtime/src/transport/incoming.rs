@@ -11,6 +11,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
+use kuberaft_client::tls::internal::count_refusal;
+use kuberaft_client::tls::{ConnectionSlot, Idle, PeerCertificate, PeerTls, Slots, Wire};
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -23,8 +25,6 @@ use tonic::transport::server::Connected;
 use super::arrivals::Arrivals;
 use super::service::PeerService;
 use crate::listener::PortListener;
-use crate::tls::internal::count_refusal;
-use crate::tls::{ConnectionSlot, Idle, PeerCertificate, PeerTls, Slots, Wire};
 
 /// Connections at one time that have not shown a member yet, those in their handshake included.
 const UNPROVEN_MAX: usize = 32;

@@ -1,7 +1,7 @@
 //! Peers over gRPC: one long-lived stream from each node to each other node, and the questions that
 //! come before it.
 //!
-//! Order of use at start: [`PeerService::new`] and [`serve`]; [`bootstrap`] until this node belongs to a
+//! Order of use at start: [`PeerService::new`] and [`serve_peers`]; [`bootstrap`] until this node belongs to a
 //! cluster; [`Peers::new`] and [`PeerService::run`] once there is a replica.
 //!
 //! What goes out: [`Peers::send`] never blocks; a message that cannot be queued, or that is lost with its
@@ -19,7 +19,6 @@ mod dial;
 mod directory;
 mod elsewhere;
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub mod fuzzing;
 mod gauges;
 mod hello;
@@ -59,36 +58,20 @@ pub use peers::{OnLost, Peers, PeersContext};
 pub use question::who_answers;
 pub use reports::LocalReports;
 pub use senders::Neighbours;
-pub use service::{MessageSink, PeerService, ReplicaPort, serve};
+pub use service::{MessageSink, PeerService, ReplicaPort};
 pub use settings::TransportSettings;
 pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
 
-/// For the other crates of the workspace; not part of the API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::administration::ask_for_change;
-    pub use super::directory::{announcing, directory_of, link_to, reporting_news, stream_changes};
-    pub use super::elsewhere::PlaceCheck;
-    pub use super::holds::{ask_about_holds, serve_holds};
-    pub use super::peers::{heard_bulletins, post_bulletin};
-    pub use super::repair_client::{Consultation, consult, value_peers};
-    pub use super::repair_service::{RepairPort, serve_repairs};
-    pub use super::reports::member_reports;
-    pub use super::service::serve_peers;
-    pub use super::traffic::{member_traffic, serve_traffic};
-    pub use super::witness::{Testify, Witness};
-    pub use crate::member_urls::{AdvertisedUrls, MemberUrls, dialled};
-
-    /// Returns the streams to the other members, once a replica runs.
-    #[must_use]
-    pub fn peers_of(service: &super::PeerService) -> Option<super::Peers> {
-        service.peers()
-    }
-}
+pub use crate::transport::directory::directory_of;
+pub use crate::transport::elsewhere::PlaceCheck;
+pub use crate::transport::repair_client::Consultation;
+pub use crate::transport::repair_service::RepairPort;
+pub use crate::transport::service::serve_peers;
+pub use crate::transport::witness::{Testify, Witness};
 
 /// What a peer makes of a message: encoded, decoded and checked; `None` if its checks refuse it. For the simulator.
 #[must_use]
-pub fn carried(message: crate::raft::Message) -> Option<crate::raft::Message> {
+pub fn carried(message: kuberaft_core::raft::Message) -> Option<kuberaft_core::raft::Message> {
     convert::from_wire(convert::to_wire(message)).ok()
 }
 

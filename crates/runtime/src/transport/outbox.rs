@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use kuberaft_client::metrics::{IntCounter, IntGauge};
+use kuberaft_core::kv::internal::proposed_bytes;
+use kuberaft_core::raft::{Message, Payload, Signal};
+use kuberaft_types::types::ProposalId;
 use tokio_stream::Stream;
 
 use super::convert::{self, ENTRY_BYTES_MAX, GRPC_BYTES_MAX, ITEMS_MAX};
 use super::link_task::LinkTask;
 use super::proto;
-use crate::kv::internal::proposed_bytes;
-use crate::metrics::{IntCounter, IntGauge};
-use crate::raft::{Message, Payload, Signal};
-use crate::types::ProposalId;
 
 /// A frame is closed when it holds this many bytes; a larger message goes alone.
 const FRAME_BYTES: usize = 1 << 20;

@@ -5,7 +5,13 @@ use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
+use kuberaft_client::metrics::{IntCounter, Metrics};
 use kuberaft_core::internal::Bulletin;
+use kuberaft_core::membership::Local;
+use kuberaft_core::raft::Message;
+use kuberaft_replica::replica::snapshot::Cut;
+use kuberaft_types::types;
+use kuberaft_types::types::{ClusterId, NodeId, ProposalId};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
@@ -15,12 +21,7 @@ use super::outbox::{Outbox, SendError};
 use super::settings::TransportSettings;
 use super::snapshot_sender::{self, OnSnapshotEnd, SendGuard, StillLeads};
 use crate::driver;
-use crate::membership::Local;
-use crate::metrics::{IntCounter, Metrics};
-use crate::raft::Message;
-use crate::replica::snapshot::Cut;
 use crate::supervision::Tasks;
-use crate::types::{self, ClusterId, NodeId, ProposalId};
 
 /// Names kept of nodes that were members once.
 const NAMES_MAX: usize = 256;
@@ -93,20 +94,6 @@ struct PeerLink {
 
 /// The latest bulletin on a peer's open stream, and when it came.
 type HeardBulletin = Arc<Mutex<Option<(types::Instant, Arc<Bulletin>)>>>;
-
-/// Sends a bulletin to all peers.
-pub fn post_bulletin(peers: &Peers, bulletin: &Bytes) {
-    let links = peers.0.links.read().unwrap_or_else(PoisonError::into_inner);
-    links.values().for_each(|link| link.outbox.post(bulletin.clone()));
-}
-
-/// Returns the latest bulletin of each peer, and the time of its arrival.
-#[must_use]
-pub fn heard_bulletins(peers: &Peers) -> BTreeMap<NodeId, (types::Instant, Arc<Bulletin>)> {
-    let links = peers.0.links.read().unwrap_or_else(PoisonError::into_inner);
-    let heard = |link: &PeerLink| link.heard.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    links.iter().filter_map(|(id, link)| Some((*id, heard(link)?))).collect()
-}
 
 impl Peers {
     /// No peers yet. The streams live on `runtime`.
@@ -262,6 +249,20 @@ impl Peers {
         let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
         links.values().map(|link| Arc::strong_count(&link.streams) - 1).any(|streams| streams > 1)
     }
+
+    /// Sends a bulletin to all peers.
+    pub fn post_bulletin(&self, bulletin: &Bytes) {
+        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        links.values().for_each(|link| link.outbox.post(bulletin.clone()));
+    }
+
+    /// Returns the latest bulletin of each peer, and the time of its arrival.
+    #[must_use]
+    pub fn heard_bulletins(&self) -> BTreeMap<NodeId, (types::Instant, Arc<Bulletin>)> {
+        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        let heard = |link: &PeerLink| link.heard.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        links.iter().filter_map(|(id, link)| Some((*id, heard(link)?))).collect()
+    }
 }
 
 impl PeerLinks {
@@ -358,7 +359,7 @@ impl Contact {
 
     pub(super) fn report_watchers(&self, has_watchers: bool) {
         if let Some(report) = &self.peers.0.context.directory.3 {
-            report(self.id, driver::internal::PeerNews::HasWatchers(has_watchers));
+            report(self.id, driver::PeerNews::HasWatchers(has_watchers));
         }
     }
 
@@ -368,7 +369,7 @@ impl Contact {
         directory.gauges().set_incoming(self.id, arrivals);
         if let Some(report) = directory.3.clone() {
             let id = self.id;
-            arrivals.report_to(move || report(id, driver::internal::PeerNews::Receiving));
+            arrivals.report_to(move || report(id, driver::PeerNews::Receiving));
         }
     }
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_core::membership::{HelloAnswer, InitialCluster, Local, Round};
+use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::task::JoinSet;
 
 use super::dial::{self, DialError, Resolver, Silence};
 use super::proto;
 use super::settings::TransportSettings;
-use crate::membership::{HelloAnswer, InitialCluster, Local, Round};
-use crate::types::{ClusterId, NodeId};
 
 /// The reasons that were warned of: one warning for each member and change of its reason.
 #[derive(Default)]

@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kuberaft_core::internal::Soundness;
+use kuberaft_core::kv::internal::{PeerCopy, ValueName, ValuePeers};
+use kuberaft_types::types::NodeId;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -12,9 +14,9 @@ use tonic::transport::Channel;
 use super::administration::Asker;
 use super::dial::{self, DialError};
 use super::peers::Peers;
-use super::proto::{self, peer_client::PeerClient, value_copy::Outcome};
-use crate::kv::internal::{PeerCopy, ValueName, ValuePeers};
-use crate::types::NodeId;
+use super::proto::peer_client::PeerClient;
+use super::proto::value_copy::Outcome;
+use super::proto::{self};
 
 /// Metadata of a refusal: the node has no replica yet, or it belongs to another cluster.
 pub(super) const STARTING: &str = "kuberaft-starting";
@@ -35,12 +37,6 @@ struct ValueLink {
     client: Option<PeerClient<Channel>>,
     /// In a row.
     failures: u32,
-}
-
-/// Returns the other members as a source of values. Its calls wait for `runtime`, so they must not come from its threads.
-#[must_use]
-pub fn value_peers(peers: Peers, runtime: tokio::runtime::Handle) -> Arc<dyn ValuePeers> {
-    Arc::new(ValueFetcher { peers, runtime, links: Mutex::default() })
 }
 
 impl ValueFetcher {
@@ -136,26 +132,38 @@ impl Asker<'_> {
     fn route(&self) -> proto::Route {
         proto::Route::new(self.cluster_id, self.local.node_id, NodeId(0))
     }
+
+    /// Asks the node `name` how sound it is, and with a `ticket` to verify its data. If `blocked` is not empty, it is told instead why the asker gives up.
+    pub async fn consult(&self, name: &str, ticket: Option<u64>, blocked: &str) -> Consultation {
+        let asking = async {
+            let (mut client, address) = dial::connect(name, self.resolver, 0, self.settings).await?;
+            let request = proto::ConsultRequest {
+                route: Some(self.route()),
+                blocked: blocked.into(),
+                ticket: ticket.unwrap_or(0),
+            };
+            dial::ask(&address, self.settings, client.consult(request)).await
+        };
+        match asking.await {
+            Ok(response) => {
+                serde_json::from_slice(&response.soundness).map_or(Consultation::Older, Consultation::Member)
+            }
+            Err(error) if is_unknown_call(&error) => Consultation::Older,
+            Err(DialError::Status(status)) if status.metadata().contains_key(STARTING) => {
+                Consultation::Starting
+            }
+            Err(DialError::Status(status)) if status.metadata().contains_key(FOREIGN) => {
+                Consultation::Foreign
+            }
+            Err(_) => Consultation::Silent,
+        }
+    }
 }
 
-/// Asks the node `name` how sound it is, and with a `ticket` to verify its data. If `blocked` is not empty, it is told instead why the asker gives up.
-pub async fn consult(asker: &Asker<'_>, name: &str, ticket: Option<u64>, blocked: &str) -> Consultation {
-    let asking = async {
-        let (mut client, address) = dial::connect(name, asker.resolver, 0, asker.settings).await?;
-        let request = proto::ConsultRequest {
-            route: Some(asker.route()),
-            blocked: blocked.into(),
-            ticket: ticket.unwrap_or(0),
-        };
-        dial::ask(&address, asker.settings, client.consult(request)).await
-    };
-    match asking.await {
-        Ok(response) => {
-            serde_json::from_slice(&response.soundness).map_or(Consultation::Older, Consultation::Member)
-        }
-        Err(error) if is_unknown_call(&error) => Consultation::Older,
-        Err(DialError::Status(status)) if status.metadata().contains_key(STARTING) => Consultation::Starting,
-        Err(DialError::Status(status)) if status.metadata().contains_key(FOREIGN) => Consultation::Foreign,
-        Err(_) => Consultation::Silent,
+impl Peers {
+    /// Returns the other members as a source of values. Its calls wait for `runtime`, so they must not come from its threads.
+    #[must_use]
+    pub fn value_peers(self, runtime: tokio::runtime::Handle) -> Arc<dyn ValuePeers> {
+        Arc::new(ValueFetcher { peers: self, runtime, links: Mutex::default() })
     }
 }

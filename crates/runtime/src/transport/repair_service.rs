@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
+use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::{MemberState, News, Soundness};
+use kuberaft_core::kv::internal::{PeerCopy, ValueName, copy_for_peer};
+use kuberaft_types::types::{NodeId, Revision, RowRevision};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
@@ -13,16 +16,13 @@ use tonic::Status;
 
 use super::convert::GRPC_BYTES_MAX;
 use super::incoming::PeerConnection;
-use super::proto::{self, value_copy::Outcome};
+use super::proto::value_copy::Outcome;
+use super::proto::{self};
 use super::repair_client::{FOREIGN, STARTING};
 use super::service::PeerService;
 use super::snapshot_convert::{chunk_to_wire, header_to_wire};
-use crate::driver::Handle;
-use crate::driver::internal::{InternalHandle, SupervisedReplica, replica_facts};
-use crate::kv::internal::{PeerCopy, ValueName, copy_for_peer};
-use crate::metrics::Metrics;
+use crate::driver::{Handle, SupervisedReplica, replica_facts};
 use crate::time_slice::in_background;
-use crate::types::{NodeId, Revision, RowRevision};
 
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Within the time that the asker waits for a response.
@@ -55,11 +55,6 @@ impl RepairPort {
 fn marked(mut refusal: Status, key: &'static str) -> Status {
     refusal.metadata_mut().insert(key, 1.into());
     refusal
-}
-
-/// Has `service` help damaged members from now on.
-pub fn serve_repairs(service: &PeerService, port: RepairPort) {
-    let _ = service.0.repairs.set(port);
 }
 
 impl PeerService {
@@ -171,5 +166,10 @@ impl PeerService {
         let mut stopping = self.0.stopping.subscribe();
         let stopped = async move { drop(stopping.wait_for(|stopping| *stopping).await) };
         Ok(ReceiverStream::new(parts).take_until(Box::pin(stopped)).boxed())
+    }
+
+    /// Has it help damaged members from now on.
+    pub fn serve_repairs(&self, port: RepairPort) {
+        let _ = self.0.repairs.set(port);
     }
 }

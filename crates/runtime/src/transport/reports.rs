@@ -5,6 +5,8 @@
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
+use kuberaft_core::membership::internal::MemberSilence;
+use kuberaft_types::types::NodeId;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
@@ -13,8 +15,6 @@ use super::incoming::PeerConnection;
 use super::peers::Peers;
 use super::proto;
 use super::service::PeerService;
-use crate::membership::internal::MemberSilence;
-use crate::types::NodeId;
 
 /// Longest report, in bytes.
 const REPORT_BYTES_MAX: usize = 64 << 10;
@@ -56,18 +56,6 @@ impl PeerService {
     }
 }
 
-/// Returns what another member says of itself from now on. The stream ends with the reason why nothing more comes.
-pub fn member_reports(peers: &Peers, of: NodeId) -> BoxStream<'static, Result<String, MemberSilence>> {
-    let peers = peers.clone();
-    stream::once(async move { peers.listen(of).await })
-        .map(|opened| match opened {
-            Ok(reports) => reports,
-            Err(error) => stream::iter([Err(error.silence())]).boxed(),
-        })
-        .flatten()
-        .boxed()
-}
-
 impl Peers {
     async fn listen(
         &self,
@@ -86,5 +74,17 @@ impl Peers {
                 Err(status) => Err(DialError::from(status).silence()),
             })
             .boxed())
+    }
+
+    /// Returns what another member says of itself from now on. The stream ends with the reason why nothing more comes.
+    pub fn member_reports(&self, of: NodeId) -> BoxStream<'static, Result<String, MemberSilence>> {
+        let peers = self.clone();
+        stream::once(async move { peers.listen(of).await })
+            .map(|opened| match opened {
+                Ok(reports) => reports,
+                Err(error) => stream::iter([Err(error.silence())]).boxed(),
+            })
+            .flatten()
+            .boxed()
     }
 }

@@ -5,6 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use kuberaft_client::tls::Proof;
+use kuberaft_core::membership;
+use kuberaft_core::membership::{ContactRefused, Permission, SenderStep, Standing};
+use kuberaft_core::raft::{Message, Signal};
+use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::sync::Semaphore;
 use tonic::{Status, Streaming};
 
@@ -15,10 +20,6 @@ use super::proto;
 use super::question::Question;
 use super::service::{PeerService, refusal};
 use super::settings::TransportSettings;
-use crate::membership::{self, ContactRefused, Permission, SenderStep, Standing};
-use crate::raft::{Message, Signal};
-use crate::tls::Proof;
-use crate::types::{ClusterId, NodeId};
 
 /// Senders at one time that members are asked about; others are told to come again.
 const ASKED_ABOUT_MAX: usize = 8;

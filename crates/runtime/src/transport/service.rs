@@ -5,16 +5,20 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use tokio::net::TcpListener;
+use kuberaft_core::membership::{
+    Administrator, Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, ContactRefused, Formed,
+    HelloAnswer, Intent, Local, Standing,
+};
+use kuberaft_core::raft::{Configuration, MEMBERS_MAX, Message};
+use kuberaft_replica::replica::snapshot::Receive;
+use kuberaft_types::types::{ClusterId, FeatureLevel, Instant, Name, NodeId};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::administration;
 use super::arrivals::Arrivals;
 use super::bootstrap::BootstrapStore;
 use super::convert::GRPC_BYTES_MAX;
 use super::deliver::deliver;
-use super::dial;
 use super::directory::PeerDirectory;
 use super::incoming::{PeerConnection, incoming};
 use super::log_limit::LogLimit;
@@ -24,14 +28,8 @@ use super::repair_service::RepairPort;
 use super::reports::{Listeners, LocalReports};
 use super::senders::{Neighbours, Vouched, first_of};
 use super::witness::WitnessState;
+use super::{administration, dial};
 use crate::listener::PortListener;
-use crate::membership::{
-    Administrator, Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, ContactRefused, Formed,
-    HelloAnswer, Intent, Local, Standing,
-};
-use crate::raft::{Configuration, MEMBERS_MAX, Message};
-use crate::replica::snapshot::Receive;
-use crate::types::{ClusterId, FeatureLevel, Instant, Name, NodeId};
 
 /// Takes checked messages; false: no room, the message is dropped. Called in the order of arrival from each
 /// peer, from several threads at once; must not block.
@@ -110,7 +108,8 @@ impl PeerService {
     }
 
     /// The streams to the other members, once this node runs.
-    pub(super) fn peers(&self) -> Option<Peers> {
+    #[must_use]
+    pub fn peers(&self) -> Option<Peers> {
         self.0.replica.borrow().as_ref().map(|replica| replica.peers.clone())
     }
 
@@ -410,7 +409,7 @@ impl peer_server::Peer for PeerService {
         let peer_urls = request.peer_urls.clone();
         let joining = administration::join_from_wire(request, connection.from.map(|from| from.ip()));
         // The leader may reach the node only at a later URL. Nobody may say this of another node, or of a member that is known.
-        if let (Ok(asked @ crate::membership::AdminRequest::Join { new, .. }), Some(call), 2..) =
+        if let (Ok(asked @ kuberaft_core::membership::AdminRequest::Join { new, .. }), Some(call), 2..) =
             (&joining, call, peer_urls.len())
             && self.0.directory.get(new.id).is_none()
         {
@@ -551,18 +550,6 @@ impl PeerService {
 ///
 /// # Errors
 /// The server could not be set up. Nothing that a peer does ends it.
-pub async fn serve(
-    listener: TcpListener,
-    service: PeerService,
-    shutdown: impl Future<Output = ()>,
-) -> Result<(), tonic::transport::Error> {
-    serve_peers(PortListener::Tcp(listener), service, shutdown).await
-}
-
-/// As [`serve`], for any listener.
-///
-/// # Errors
-/// As [`serve`].
 pub async fn serve_peers(
     listener: PortListener,
     service: PeerService,

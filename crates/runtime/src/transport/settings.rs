@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use kuberaft_client::tls::PeerTls;
+use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_types::types::FeatureLevel;
+
 use super::AdmissionSettings;
-use crate::raft::FEATURE_LEVEL;
-use crate::tls::PeerTls;
-use crate::types::FeatureLevel;
 
 /// Limits and timing of the connections between peers.
 #[derive(Clone, Debug)]

@@ -1,10 +1,11 @@
 //! What is said of snapshots, to and from the wire, checked as all that comes in is.
 
+use kuberaft_core::raft::{Configuration, Snapshot};
+use kuberaft_replica::replica::snapshot::{CHUNK_BYTES_MAX, Chunk, Header, SNAPSHOT_BYTES_MAX};
+use kuberaft_types::types::{LogIndex, LogTime, Revision, Session, Term};
+
 use super::convert::{Malformed, check_size, number, position};
 use super::proto;
-use crate::raft::{Configuration, Snapshot};
-use crate::replica::snapshot::{CHUNK_BYTES_MAX, Chunk, Header, SNAPSHOT_BYTES_MAX};
-use crate::types::{LogIndex, LogTime, Revision, Session, Term};
 
 /// Largest configuration, encoded, in bytes: as large as an entry's content may be.
 const CONFIGURATION_BYTES_MAX: usize = super::ENTRY_BYTES_MAX;
@@ -81,10 +82,10 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
+    use kuberaft_core::raft::Member;
+    use kuberaft_types::types::{ClusterId, LogPosition, NodeId};
 
     use super::*;
-    use crate::raft::Member;
-    use crate::types::{ClusterId, LogPosition, NodeId};
 
     fn header() -> Header {
         Header {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use kuberaft_replica::replica::snapshot::{Cut, Header, Sending, SnapshotOutcome};
+use kuberaft_types::types::Term;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
@@ -13,11 +15,10 @@ use tonic::transport::Channel;
 
 use super::dial::{self, DialError};
 use super::peers::PeersContext;
-use super::proto::{self, peer_client::PeerClient};
+use super::proto::peer_client::PeerClient;
+use super::proto::{self};
 use super::snapshot_convert::{chunk_to_wire, header_to_wire};
-use crate::replica::snapshot::{Cut, Header, Sending, SnapshotOutcome};
 use crate::time_slice::in_background;
-use crate::types::Term;
 
 /// Chunks that are ready while one is on its way. HTTP/2's windows hold back the rest.
 const CHUNKS_AHEAD: usize = 2;

@@ -3,6 +3,9 @@
 
 use std::sync::Arc;
 
+use kuberaft_replica::replica::admission;
+use kuberaft_replica::replica::snapshot::SnapshotRefused;
+use kuberaft_types::types::NodeId;
 use tokio::task::spawn_blocking;
 use tonic::{Code, Status, Streaming};
 
@@ -11,10 +14,7 @@ use super::proto;
 use super::senders::first_of;
 use super::service::PeerService;
 use super::snapshot_convert::{chunk_from_wire, header_from_wire};
-use crate::replica::admission;
-use crate::replica::snapshot::SnapshotRefused;
 use crate::time_slice::in_background;
-use crate::types::NodeId;
 
 impl PeerService {
     pub(super) async fn on_snapshot_offer(

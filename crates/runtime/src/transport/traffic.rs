@@ -1,6 +1,8 @@
 //! Carries a member's part of `kuberaft top`. It names keys and clients, so it is not among the reports that anyone may follow.
 
 use futures_util::future::BoxFuture;
+use kuberaft_client::client::internal::TopReport;
+use kuberaft_types::types::NodeId;
 use tonic::{Code, Status};
 
 use super::dial::{self, DialError};
@@ -8,15 +10,8 @@ use super::incoming::PeerConnection;
 use super::peers::Peers;
 use super::proto;
 use super::service::PeerService;
-use crate::client::internal::TopReport;
-use crate::types::NodeId;
 
 pub(super) type LocalTraffic = Box<dyn Fn() -> BoxFuture<'static, TopReport> + Send + Sync>;
-
-/// Has `service` give the result of `report` to members that ask.
-pub fn serve_traffic(service: &PeerService, report: LocalTraffic) {
-    let _ = service.0.traffic.set(report);
-}
 
 impl PeerService {
     pub(super) async fn on_traffic(
@@ -34,24 +29,33 @@ impl PeerService {
             json: serde_json::to_string(&report().await).expect("reports have only string keys"),
         })
     }
+
+    /// Has it give the result of `report` to members that ask.
+    pub fn serve_traffic(&self, report: LocalTraffic) {
+        let _ = self.0.traffic.set(report);
+    }
 }
 
-/// Returns the last minute of another member, or why it is unknown. The caller sets the timeout.
-pub fn member_traffic(peers: Peers, of: NodeId) -> BoxFuture<'static, Result<TopReport, String>> {
-    let asked = async move {
-        let context = peers.context();
-        let name = peers.name(of).ok_or_else(|| DialError::NoAddress(of.to_string()))?;
-        let (mut client, _) = dial::connect(&name, &context.resolver, 0, &context.settings).await?;
-        let route = Some(proto::Route::new(context.cluster_id, context.local.node_id, of));
-        Ok(client.traffic(proto::ObserveRequest { route }).await?.into_inner())
-    };
-    Box::pin(async move {
-        match asked.await {
-            Ok(report) => serde_json::from_str(&report.json).map_err(|_| "it sent an invalid report".into()),
-            Err(DialError::Status(status)) if status.code() == Code::Unimplemented => {
-                Err("it runs an older version, which does not count requests".into())
+impl Peers {
+    /// Returns the last minute of another member, or why it is unknown. The caller sets the timeout.
+    pub fn member_traffic(self, of: NodeId) -> BoxFuture<'static, Result<TopReport, String>> {
+        let asked = async move {
+            let context = self.context();
+            let name = self.name(of).ok_or_else(|| DialError::NoAddress(of.to_string()))?;
+            let (mut client, _) = dial::connect(&name, &context.resolver, 0, &context.settings).await?;
+            let route = Some(proto::Route::new(context.cluster_id, context.local.node_id, of));
+            Ok(client.traffic(proto::ObserveRequest { route }).await?.into_inner())
+        };
+        Box::pin(async move {
+            match asked.await {
+                Ok(report) => {
+                    serde_json::from_str(&report.json).map_err(|_| "it sent an invalid report".into())
+                }
+                Err(DialError::Status(status)) if status.code() == Code::Unimplemented => {
+                    Err("it runs an older version, which does not count requests".into())
+                }
+                Err(error) => Err(error.silence().why),
             }
-            Err(error) => Err(error.silence().why),
-        }
-    })
+        })
+    }
 }

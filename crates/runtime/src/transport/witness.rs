@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use kuberaft_core::membership::internal::Testimony;
+use kuberaft_core::raft::internal::Promised;
+use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::sync::broadcast;
 
 use super::dial::{self, Resolver};
 use super::proto;
 use super::service::{MessageSink, PeerService};
-use crate::membership::internal::Testimony;
-use crate::raft::internal::Promised;
-use crate::types::{ClusterId, NodeId};
 
 /// Peers whose promises are remembered; far more than a cluster has members.
 const PEERS_MAX: usize = 256;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use kuberaft_client::tls::{IdentitySettings, PortSettings};
-use kuberaft_runtime::internal::transport::internal::AdvertisedUrls;
+use kuberaft_runtime::AdvertisedUrls;
 use kuberaft_types::types::{Address, Name};
 
 /// Further listeners, and restrictions of TLS.

@@ -12,7 +12,7 @@ use kuberaft_node::service::ServiceSettings;
 use kuberaft_replica::replica::RetentionSettings;
 use kuberaft_replica::replica::internal::TRAILING_BYTES;
 use kuberaft_replica::replica::turn::LaneLimits;
-use kuberaft_runtime::internal::driver::DriverSettings;
+use kuberaft_runtime::driver::DriverSettings;
 use kuberaft_types::types::{Address, Name};
 
 use super::kubernetes::ReleaseSettings;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kuberaft_client::tls::{PeerSource, SecretSource};
 use kuberaft_core::raft;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
-use kuberaft_runtime::internal::driver;
+use kuberaft_runtime::driver;
 
 use super::builder::SettingsBuilder;
 use super::error::{SettingError, SettingProblem};

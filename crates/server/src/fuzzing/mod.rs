@@ -8,7 +8,7 @@
 use kuberaft_core::{kv, membership};
 use kuberaft_node::{api, credentials};
 use kuberaft_replica::{replica, storage};
-use kuberaft_runtime::internal::transport;
+use kuberaft_runtime::transport;
 
 use crate::{config, declared, k8s};
 

@@ -16,9 +16,8 @@ use kuberaft_core::internal::{
 use kuberaft_core::membership::latch::Latch;
 use kuberaft_core::membership::{AdminRequest, Pod, is_majority_on_one_node, latch};
 use kuberaft_node::service::{RequestError, Service};
-use kuberaft_runtime::internal::driver;
-use kuberaft_runtime::internal::driver::internal::replica_facts;
-use kuberaft_runtime::internal::driver::{Change, ReplicaStatus};
+use kuberaft_runtime::driver;
+use kuberaft_runtime::driver::{Change, ReplicaStatus, replica_facts};
 use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};

@@ -12,7 +12,7 @@ use kube::api::{DeleteParams, PostParams};
 use kube::{Api, ResourceExt};
 use kuberaft_core::internal::{MemberProcess, PodFacts, PodFate, ReleaseView, Staging};
 use kuberaft_core::membership::{Pod, Workload};
-use kuberaft_runtime::internal::driver::Configuration;
+use kuberaft_runtime::driver::Configuration;
 
 use super::departure::has_lost_name;
 use super::pod::{facts, view};

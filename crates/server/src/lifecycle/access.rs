@@ -13,7 +13,7 @@ use kuberaft_client::tls::PeerTls;
 use kuberaft_client::tls::internal::CurrentAdministrators;
 use kuberaft_node::credentials::{IssuerKeys, IssuerSettings, ReviewToken, ServiceAccounts};
 use kuberaft_node::service::{AuditLog, OpenTo};
-use kuberaft_runtime::internal::transport::AdmissionSettings;
+use kuberaft_runtime::transport::AdmissionSettings;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 

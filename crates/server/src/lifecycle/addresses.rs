@@ -6,8 +6,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use kuberaft_core::membership::{InitialCluster, InitialMember};
 use kuberaft_core::raft::{Configuration, Member};
-use kuberaft_runtime::internal::transport::internal::dialled;
-use kuberaft_runtime::internal::transport::{PeerDirectory, Resolver};
+use kuberaft_runtime::dialled;
+use kuberaft_runtime::transport::{PeerDirectory, Resolver};
 use kuberaft_types::types::{Name, NodeId};
 
 use super::ServerError;

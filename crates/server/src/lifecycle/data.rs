@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use kuberaft_replica::storage::internal::{mark_as_member, place_log};
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Ballast, DataDir, StorageError, kept_aside, space};
-use kuberaft_runtime::internal::driver::FreeBytes;
+use kuberaft_runtime::driver::FreeBytes;
 use kuberaft_types::internal::Backoff;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;

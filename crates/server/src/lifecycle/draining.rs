@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kuberaft_core::internal::News;
 use kuberaft_replica::storage::set_aside;
-use kuberaft_runtime::internal::driver::RunningReplica;
+use kuberaft_runtime::driver::RunningReplica;
 use kuberaft_types::types::LogIndex;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;

@@ -8,9 +8,9 @@ use kuberaft_core::membership::InitialClusterError;
 use kuberaft_replica::replica::Unappliable;
 use kuberaft_replica::replica::recovery::Outdated;
 use kuberaft_replica::storage::StorageError;
-use kuberaft_runtime::internal::driver::ReplicaFailure;
-use kuberaft_runtime::internal::supervision;
-use kuberaft_runtime::internal::transport::BootstrapError;
+use kuberaft_runtime::driver::ReplicaFailure;
+use kuberaft_runtime::supervision;
+use kuberaft_runtime::transport::BootstrapError;
 use kuberaft_types::types::{Address, ClusterId};
 
 use crate::k8s::KubeError;

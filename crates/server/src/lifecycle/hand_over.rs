@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use kuberaft_core::internal::choose_successor;
 use kuberaft_node::service::Service;
-use kuberaft_runtime::internal::driver::internal::replica_facts;
-use kuberaft_runtime::internal::driver::{AdminRefusal, Handle};
+use kuberaft_runtime::driver::{AdminRefusal, Handle, replica_facts};
 use tokio::time::{Instant, sleep};
 
 use crate::config::NodeSettings;

@@ -20,16 +20,13 @@ use kuberaft_replica::storage::data_dir::internal::{
 };
 use kuberaft_replica::storage::files::OsFiles;
 use kuberaft_replica::storage::state::internal::SledStore;
-use kuberaft_runtime::internal::driver::internal::{ReplicaHost, launch_on_disk};
-use kuberaft_runtime::internal::driver::{Configuration, Handle, Inbox, RunningReplica};
-use kuberaft_runtime::internal::supervision::Spawned;
-use kuberaft_runtime::internal::transport::internal::{
-    Witness, ask_about_holds, member_reports, member_traffic, peers_of, serve_holds, serve_traffic,
+use kuberaft_runtime::driver::{Configuration, Handle, Inbox, ReplicaHost, RunningReplica, launch_on_disk};
+use kuberaft_runtime::supervision::Spawned;
+use kuberaft_runtime::transport::{
+    BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings, Witness,
+    bootstrap,
 };
-use kuberaft_runtime::internal::transport::{
-    BootstrapError, Neighbours, PeerService, Peers, PeersContext, ReplicaPort, Surroundings, bootstrap,
-};
-use kuberaft_runtime::internal::{driver, transport};
+use kuberaft_runtime::{driver, transport};
 use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -218,8 +215,7 @@ impl Listening {
             let _entered = self.peer_io.enter();
             listeners.peers()?
         };
-        let serve =
-            |listener| transport::internal::serve_peers(listener, service.clone(), told(&self.peers_stop));
+        let serve = |listener| transport::serve_peers(listener, service.clone(), told(&self.peers_stop));
         let all = futures_util::future::try_join_all(listeners.into_iter().map(serve));
         let serving = async move {
             if let Err(error) = all.await {
@@ -290,7 +286,7 @@ impl Joining {
             }
         }
         let (handle, running) = self.run_replica(recovered, formed.cluster_id)?;
-        let peers = peers_of(&self.peer_service).ok_or(ServerError::Ended("the peer service"))?;
+        let peers = self.peer_service.peers().ok_or(ServerError::Ended("the peer service"))?;
         let supervision = Supervision::start(&self, &handle, peers, before_log);
         service.watch_threads(running.pulse());
         let (refuse, refused) = tokio::sync::mpsc::channel(1);
@@ -457,9 +453,9 @@ impl Joining {
                 Arc::new(move |outcome| core.snapshot_sent(outcome))
             },
             still_leads: Arc::new(move |term| leads.leads(term)),
-            directory: transport::internal::reporting_news(directory, {
+            directory: directory.reporting_news({
                 let (handle, inbox) = (handle.clone(), inbox.clone());
-                move |peer, news| driver::internal::note_news(&handle, &inbox, peer, news)
+                move |peer, news| driver::note_news(&handle, &inbox, peer, news)
             }),
             metrics: metrics.clone(),
             settings: self.settings.clone(),
@@ -489,7 +485,7 @@ impl Joining {
         service.serve_from(
             handle.clone(),
             administration,
-            Arc::new(move |member| member_reports(&others, member)),
+            Arc::new(move |member| others.member_reports(member)),
         );
         let snapshots = peers.clone();
         driver::Outlets {
@@ -502,18 +498,18 @@ impl Joining {
     /// Lets the service ask the other members about their traffic and their locks, and respond to them.
     fn exchange_questions(&self, service: &Arc<Service>, handle: &Handle, peers: &Peers) {
         let own = Arc::clone(service);
-        serve_traffic(&self.peer_service, Box::new(move || Arc::clone(&own.top).own_traffic()));
+        self.peer_service.serve_traffic(Box::new(move || Arc::clone(&own.top).own_traffic()));
         let others = peers.clone();
-        service.top.gather_traffic_by(Box::new(move |member| member_traffic(others.clone(), member)));
+        service.top.gather_traffic_by(Box::new(move |member| others.clone().member_traffic(member)));
 
         let queues = Arc::clone(&service.queues);
-        serve_holds(&self.peer_service, Box::new(move |request| queues.on_holds(request)));
+        self.peer_service.serve_holds(Box::new(move |request| queues.on_holds(request)));
         let others = peers.clone();
         let handle = handle.clone();
         service.queues.ask_members_by(Box::new(move |request| {
             let status = handle.status();
             let is_committed = status.configuration_index <= status.commit_index;
-            ask_about_holds(&others, &status.configuration, is_committed, request)
+            others.ask_about_holds(&status.configuration, is_committed, request)
         }));
     }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener as StdUnixListener, UnixStream};
 use std::path::Path;
 
-use kuberaft_runtime::internal::PortListener;
+use kuberaft_runtime::PortListener;
 use kuberaft_types::types::Address;
 use tokio::net::{TcpListener, TcpSocket, UnixListener, lookup_host};
 

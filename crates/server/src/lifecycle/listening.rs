@@ -8,9 +8,9 @@ use kuberaft_client::metrics::Metrics;
 use kuberaft_node::api::connection::{PortAccess, serve_port};
 use kuberaft_node::logging::Lines;
 use kuberaft_node::service::{MemberAddress, MemberLookup, OpenTo, Service, ServiceStart};
-use kuberaft_runtime::internal::supervision::Tasks;
-use kuberaft_runtime::internal::transport::internal::{AdvertisedUrls, MemberUrls, announcing, directory_of};
-use kuberaft_runtime::internal::transport::{PeerDirectory, PeerInfo};
+use kuberaft_runtime::supervision::Tasks;
+use kuberaft_runtime::transport::{PeerDirectory, PeerInfo, directory_of};
+use kuberaft_runtime::{AdvertisedUrls, MemberUrls};
 use tokio::runtime;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -95,7 +95,7 @@ impl Listening {
             audit: access::audit_log(&config.access, &metrics)?,
         }));
         let settings = clients::http_settings(&config, connections);
-        let directory = announcing(directory, service.stale_readers());
+        let directory = directory.announcing(service.stale_readers());
         let streams = clients::connection_settings(config.connections);
         service.watch_threads(process.threads.clone());
         let http_stop = watch::Sender::new(false);

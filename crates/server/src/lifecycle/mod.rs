@@ -40,7 +40,7 @@ use descriptors::Connections;
 use draining::Departure;
 pub use error::ServerError;
 use kuberaft_node::logging::Lines;
-use kuberaft_runtime::internal::supervision::ThreadMonitor;
+use kuberaft_runtime::supervision::ThreadMonitor;
 pub use kubernetes::kept_secret;
 use listen::Listeners;
 use listening::Listening;

@@ -21,10 +21,8 @@ use kuberaft_replica::storage::data_dir::internal::{
     displace, fork_path, record_fork, record_successor, recorded_fork, recorded_successor, successor_path,
 };
 use kuberaft_replica::storage::{AuditRecord, Cause, Lock, StorageError};
-use kuberaft_runtime::internal::driver::internal::replica_facts;
-use kuberaft_runtime::internal::driver::{Handle, ReplicaFailure};
-use kuberaft_runtime::internal::transport::internal::Witness;
-use kuberaft_runtime::internal::transport::{Resolver, Silence, who_answers};
+use kuberaft_runtime::driver::{Handle, ReplicaFailure, replica_facts};
+use kuberaft_runtime::transport::{Resolver, Silence, Witness, who_answers};
 use kuberaft_types::types::{ClusterId, LogIndex};
 use tokio::sync::broadcast;
 use tokio::task::spawn_blocking;

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use kuberaft_core::internal::EarlierStarts;
 use kuberaft_node::logging::Lines;
-use kuberaft_runtime::internal::supervision::ThreadMonitor;
-use kuberaft_runtime::internal::time_slice;
+use kuberaft_runtime::supervision::ThreadMonitor;
+use kuberaft_runtime::time_slice;
 use tokio::runtime;
 
 use super::listen::Listeners;

@@ -12,7 +12,7 @@ use kuberaft_replica::storage::internal::{CheckpointStore, OpenedData};
 use kuberaft_replica::storage::state::internal::SledStore;
 use kuberaft_replica::storage::wal::TornTail;
 use kuberaft_replica::storage::{DataDir, Lock};
-use kuberaft_runtime::internal::driver;
+use kuberaft_runtime::driver;
 
 use super::{ServerError, clients, memory};
 use crate::config::NodeSettings;

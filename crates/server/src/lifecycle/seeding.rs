@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::FollowSource;
-use kuberaft_backup::internal::{ClaimedDirectory, EtcdSnapshot, EtcdTrust, OpenBackup, RestoreError};
+use kuberaft_backup::{ClaimedDirectory, EtcdSnapshot, EtcdTrust, OpenBackup, RestoreError};
 use kuberaft_core::membership::{InitialCluster, Permission};
 use kuberaft_node::source::{DownloadedSnapshot, SourceClient};
 use kuberaft_replica::storage::DataDir;
-use kuberaft_runtime::internal::transport::{Surroundings, SurroundingsFuture};
+use kuberaft_runtime::transport::{Surroundings, SurroundingsFuture};
 use kuberaft_types::types::ClusterId;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;

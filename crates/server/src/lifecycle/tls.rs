@@ -8,7 +8,7 @@ use kuberaft_client::tls::internal::peer_port_without_ca;
 use kuberaft_client::tls::{
     Acceptor, HeldSecret, HostOf, PeerSource, PeerTls, Port, SecretSettings, SecretSource, TlsError, watch,
 };
-use kuberaft_runtime::internal::supervision::{Spawned, Tasks};
+use kuberaft_runtime::supervision::{Spawned, Tasks};
 
 use super::kubernetes::HeldSecrets;
 use crate::config::NodeSettings;

@@ -9,8 +9,8 @@ use kuberaft_client::tls::{PeerSource, PeerTls, Port};
 use kuberaft_core::membership::{HelloAnswer, InitialCluster, InitialMember, Local};
 use kuberaft_core::raft::{Configuration, Member};
 use kuberaft_replica::storage::Identity;
-use kuberaft_runtime::internal::transport;
-use kuberaft_runtime::internal::transport::{Silence, who_answers};
+use kuberaft_runtime::transport;
+use kuberaft_runtime::transport::{Silence, who_answers};
 use kuberaft_types::types::{ClusterId, NodeId};
 use serde::Serialize;
 use tokio::net::lookup_host;
@@ -91,7 +91,7 @@ pub(super) fn ask(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(kuberaft_backup::internal::RestoreError::from)?;
+        .map_err(kuberaft_backup::RestoreError::from)?;
     let is_pod = identity.place.is_some() || pod.is_some();
     let (pods, answers) = runtime.block_on(async {
         let pods = match pod {

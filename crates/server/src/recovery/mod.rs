@@ -5,19 +5,17 @@ mod alive;
 mod interruption;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use alive::ask;
 pub use alive::{OtherMember, PeerPods, PeerSources, Presence};
-use kuberaft_backup::internal::{Ownership, RestoreError, Succession, new_cluster_id};
+use kuberaft_backup::{Ownership, RestoreError, Succession, new_cluster_id};
 use kuberaft_client::tls::TlsError;
-use kuberaft_core::membership::{InitialClusterError, Refounding, RefoundingSource, WasRemoved, refound};
+use kuberaft_core::membership::{InitialClusterError, Refounding, RefoundingSource, refound};
 use kuberaft_core::raft::{Configuration, Snapshot};
 use kuberaft_replica::replica::Unappliable;
 use kuberaft_replica::replica::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
-use kuberaft_replica::replica::snapshot::file::FileError;
 use kuberaft_replica::storage::data_dir::internal::open_removed;
 use kuberaft_replica::storage::internal::OpenedData;
 use kuberaft_replica::storage::wal::Options;
@@ -325,7 +323,11 @@ impl Recovery {
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use kuberaft_core::kv::CommandError;
+    use kuberaft_core::membership::WasRemoved;
+    use kuberaft_replica::replica::snapshot::file::FileError;
     use kuberaft_types::types::{LogPosition, Term};
 
     use super::*;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use kuberaft_backup::internal::{
+use kuberaft_backup::{
     ArchiveStore, FoundState, PointError, RestoreContext, RestoreGoal, RestorePoint, backups_in,
 };
 use kuberaft_core::kv::internal::WallTime;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kuberaft_backup::internal::{ArchiveBug, ArchiveSchedule};
+use kuberaft_backup::{ArchiveBug, ArchiveSchedule};
 use kuberaft_core::random::Random;
 use kuberaft_types::types::Instant;
 

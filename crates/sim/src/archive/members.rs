@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
-use kuberaft_backup::internal::{
+use kuberaft_backup::{
     ArchiveSource, ArchiveStore, Backup, FailureCause, LogEnd, MemberPages, MemberRequest,
 };
 use kuberaft_core::raft::FEATURE_LEVEL;

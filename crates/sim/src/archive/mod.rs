@@ -17,7 +17,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
-use kuberaft_backup::internal::ArchiveBug;
+use kuberaft_backup::ArchiveBug;
 use kuberaft_core::random::Random;
 use kuberaft_types::types::Instant;
 

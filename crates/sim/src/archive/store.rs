@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use kuberaft_backup::internal::StoreFailureKind::{Missing, Unavailable, Unreadable};
-use kuberaft_backup::internal::{
+use kuberaft_backup::StoreFailureKind::{Missing, Unavailable, Unreadable};
+use kuberaft_backup::{
     ArchiveStore, StoreFailure, StoreFailureKind, StoreRequest, StoredFile, describe, verify_chunks,
 };
 use kuberaft_replica::replica::archive::{Replay, ReplayGoal};

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use kuberaft_backup::etcd_hash;
 use kuberaft_backup::follow::ports::{FollowEvent, FollowHost, FollowSource, SourceChanges, SourceHash};
 use kuberaft_backup::follow::{FollowBug, FollowError};
-use kuberaft_backup::internal::etcd_hash;
 use kuberaft_core::kv::access::Access;
 use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowState, MirroredChange, MirroredRevision};
+use kuberaft_core::kv::internal::AbridgedRevision;
 use kuberaft_core::kv::{Keys, Row, RowChange, View};
 use kuberaft_types::types::{ClusterId, LeaseId, Revision};
 
@@ -43,6 +44,18 @@ impl SimMember {
 
 impl FollowHost for SimMember {
     type Source = SimSource;
+
+    fn stretches_verification(&self) -> bool {
+        false
+    }
+
+    async fn is_login_refused(&self) -> bool {
+        false
+    }
+
+    async fn propose_abridged(&self, revision: AbridgedRevision) -> Result<(), FollowError> {
+        Err(FollowFault::TooLarge(revision.revision()).into())
+    }
 
     async fn connect(&self, _: Option<ClusterId>) -> Result<SimSource, FollowError> {
         if self.world.lock().fails() {
@@ -107,6 +120,19 @@ impl FollowHost for SimMember {
 }
 
 impl FollowSource for SimSource {
+    async fn hash_of_large(&self) -> Result<SourceHash, FollowError> {
+        self.hash().await
+    }
+
+    // A simulated source always honours its fence.
+    async fn refuses_writes(&self) -> Result<bool, FollowError> {
+        Ok(true)
+    }
+
+    async fn guards_users_when_fenced(&self) -> Result<bool, FollowError> {
+        Ok(true)
+    }
+
     fn cluster_id(&self) -> ClusterId {
         SOURCE_ID
     }

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use kuberaft_replica::replica::snapshot::file::About;
 use kuberaft_types::internal::Backoff;
 
 use super::{Archive, Archiver, ArchiverError, ArchiverEvent, CurrentArchive, for_each_archive};
@@ -10,7 +11,6 @@ use crate::archive::plan::budget::BaseOverflows;
 use crate::archive::plan::route::Route;
 use crate::archive::plan::upkeep::is_base_due;
 use crate::archive::ports::StoreFull;
-use crate::replica::snapshot::file::About;
 
 /// Between two attempts. Backups of the same second would have the same name, and a store that loses each one must not keep
 /// the cluster busy with sending them.

@@ -9,7 +9,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_replica::replica::archive::ArchivePage;
 use kuberaft_types::internal::Backoff;
+use kuberaft_types::types::{LogIndex, Revision};
 
 use super::{Archive, Archiver, ArchiverError, ArchiverEvent, CurrentArchive, StopError, first, unless};
 use crate::archive::bugs::ArchiveBug;
@@ -21,9 +24,6 @@ use crate::archive::plan::target::{is_shared, unreadable_newer};
 use crate::archive::plan::upkeep::not_before;
 use crate::archive::ports::{LogEnd, MemberPages};
 use crate::archive::reader::unless_unavailable;
-use crate::kv::internal::WallTime;
-use crate::replica::archive::ArchivePage;
-use crate::types::{LogIndex, Revision};
 
 /// Attempts to find missing entries, in addition to one for each endpoint. An endpoint may be a load balancer.
 const GAP_ATTEMPTS: usize = 12;

@@ -18,6 +18,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_types::types::ClusterId;
 
 use self::follower::Follower;
 pub use self::report::{ArchiverError, ArchiverEvent, StopError};
@@ -31,8 +33,6 @@ pub use super::plan::upkeep::RestorableWindow;
 use super::plan::upkeep::window;
 use super::ports::{ArchiveClock, ArchiveSource, ArchiveStore, StoreFailure, StoreFailureKind};
 use super::reader::ArchiveReader;
-use crate::kv::internal::WallTime;
-use crate::types::ClusterId;
 
 /// How often a task checks for what it waits for from another.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -5,11 +5,12 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::{ClusterId, LogIndex, Revision};
+
 use super::RestorableWindow;
 use crate::archive::ports::{FailureCause, StoreFailure};
-use crate::kv::internal::WallTime;
-use crate::replica::snapshot::file::About;
-use crate::types::{ClusterId, LogIndex, Revision};
 
 /// Something for the log or the metrics.
 #[derive(Clone, Copy, Debug)]

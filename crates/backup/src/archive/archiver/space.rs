@@ -3,6 +3,8 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
+use kuberaft_types::types::ClusterId;
+
 use super::{Archive, ArchiverError, READ_ATTEMPTS};
 use crate::archive::catalog::{Catalog, Item};
 use crate::archive::object::LogObject;
@@ -13,7 +15,6 @@ use crate::archive::plan::route::Route;
 use crate::archive::ports::{ArchiveStore, StoreFailure};
 use crate::archive::reader::ArchiveReader;
 use crate::names::{Backup, sort};
-use crate::types::ClusterId;
 
 /// What the tasks tell each other about space. Without a budget, none of it is used.
 #[derive(Default)]

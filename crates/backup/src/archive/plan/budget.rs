@@ -12,11 +12,12 @@
 
 use std::collections::BTreeSet;
 
+use kuberaft_core::kv::internal::WallTime;
+
 use super::expiry::preceding;
 use super::route::{Evidence, Route, Router};
 use super::target::{beyond_log, is_contradicted};
 use crate::archive::catalog::{Base, Catalog, Item};
-use crate::kv::internal::WallTime;
 
 /// A file takes whole blocks. That matters, because a week of log has 120,000 objects, and most are smaller than a block.
 const BLOCK_BYTES: u64 = 4 << 10;

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_core::kv::internal::{CLOCK_TOLERANCE, ClockPeriod, ClockReading, WallTime, time_of};
+use kuberaft_core::raft::Payload;
+use kuberaft_replica::replica::archive::ArchivePage;
+use kuberaft_types::types::{LogIndex, Revision};
 
 use crate::archive::entry_id::EntryId;
 use crate::archive::object::{LogObject, ObjectTimes, Timeline};
-use crate::kv::internal::{CLOCK_TOLERANCE, ClockPeriod, ClockReading, WallTime, time_of};
-use crate::raft::Payload;
-use crate::replica::archive::ArchivePage;
-use crate::types::{LogIndex, Revision};
 
 /// An object is written before its time once it is this large.
 const OBJECT_BYTES: usize = 16 << 20;

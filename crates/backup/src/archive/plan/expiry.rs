@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use kuberaft_core::kv::internal::WallTime;
+
 use super::route::{Evidence, Route, Router};
 use crate::archive::catalog::{Base, Catalog, Item};
 use crate::archive::object::{LogObject, ObjectTimes, Timeline};
-use crate::kv::internal::WallTime;
 use crate::names::Backup;
 
 /// The period that stays restorable. Something has left it only if both clocks say so.

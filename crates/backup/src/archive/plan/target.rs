@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use kuberaft_core::kv::internal::{ClockPeriod, TimeLocation, WallTime, locate};
+use kuberaft_types::types::Revision;
+
 use crate::archive::catalog::{Base, Catalog, Item};
 use crate::archive::entry_id::EntryId;
 use crate::archive::error::PointError;
 use crate::archive::object::{LogObject, ObjectTimes, Timeline};
 use crate::archive::ports::StoreFailure;
-use crate::kv::internal::{ClockPeriod, TimeLocation, WallTime, locate};
 use crate::names::Backup;
-use crate::types::Revision;
 
 /// Clocks that are in order differ by less.
 const USUAL_SKEW: Duration = Duration::from_secs(1);
@@ -260,9 +261,10 @@ fn place_by_archiver(objects: &[LogObject], time: WallTime) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::LogIndex;
+
     use super::*;
     use crate::archive::entry_id::EntryId;
-    use crate::types::LogIndex;
 
     /// Finds a time among objects of ten seconds each, whose archiver's clock was ahead by so many seconds.
     fn place_with_offset(seconds: u64) -> TimePlace {

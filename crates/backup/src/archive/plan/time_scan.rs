@@ -5,11 +5,12 @@
 //! restarts or catches up applies its entries late. The log's own clock reveals that: it runs with the wall clock during a term,
 //! so the promptest stamp of a term dates all of its entries.
 
+use kuberaft_core::kv::internal::{WallTime, time_of};
+use kuberaft_core::raft::{Entry, Payload};
+use kuberaft_replica::replica::archive::{ArchivePage, StateStamp};
+use kuberaft_types::types::{LogIndex, Revision, Term};
+
 use crate::archive::entry_id::EntryId;
-use crate::kv::internal::{WallTime, time_of};
-use crate::raft::{Entry, Payload};
-use crate::replica::archive::{ArchivePage, StateStamp};
-use crate::types::{LogIndex, Revision, Term};
 
 /// A member that applies an entry within this time is not late.
 const PROMPT_MICROS: i128 = 500_000;
@@ -171,8 +172,9 @@ pub(in crate::archive) fn last_made_by(pages: &[ArchivePage], goal: WallTime) ->
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{ClusterId, FeatureLevel, LogTime, StateDigest};
+
     use super::*;
-    use crate::types::{ClusterId, FeatureLevel, LogTime, StateDigest};
 
     /// Each entry is a write with its term, its log time and the time of its stamp, in seconds. Index and revision are equal.
     fn scan(goal: u64, pages: &[&[(u64, u64, Option<u64>)]]) -> Result<u64, (u64, u64)> {

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_types::types::{LogIndex, Revision};
+
 use super::route::{Evidence, Route, Router};
 use crate::archive::catalog::{Base, Catalog, Item, Soundness};
 use crate::archive::entry_id::EntryId;
 use crate::archive::object::LogObject;
-use crate::kv::internal::WallTime;
-use crate::types::{LogIndex, Revision};
 
 /// A log of this size is replayed quickly, however small its base is.
 const LOG_BYTES_MIN: u64 = 64 << 20;

@@ -4,6 +4,11 @@ mod replaying;
 mod time;
 
 use bytes::Bytes;
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_replica::replica::archive::{ReplayGoal, Replayed};
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::{ClusterId, Revision};
 
 use super::bugs::ArchiveBug;
 use super::catalog::{Base, Catalog, Item};
@@ -18,12 +23,7 @@ use super::plan::target::{
 };
 use super::ports::{ArchiveStore, StoreFailure};
 use super::reader::ArchiveReader;
-use crate::kv::Row;
-use crate::kv::internal::WallTime;
 use crate::names::newest;
-use crate::replica::archive::{ReplayGoal, Replayed};
-use crate::replica::snapshot::file::About;
-use crate::types::{ClusterId, Revision};
 
 /// Which state is wanted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,5 +1,9 @@
 //! Follows a route, and plans another when a file of it turns out to be unusable.
 
+use kuberaft_replica::replica::archive::{ArchiveError, ArchivePage, Replay, ReplayGoal, Replayed};
+use kuberaft_replica::replica::internal::PageReplay;
+use kuberaft_types::types::{LogIndex, Revision};
+
 use super::{ReplayedState, Restore, RestoreNotice};
 use crate::archive::bugs::ArchiveBug;
 use crate::archive::catalog::{Catalog, Item};
@@ -7,9 +11,6 @@ use crate::archive::error::PointError;
 use crate::archive::plan::cutter::split_front;
 use crate::archive::plan::route::Route;
 use crate::archive::ports::{StoreFailure, StoreFailureKind};
-use crate::replica::archive::{ArchiveError, ArchivePage, Replay, ReplayGoal, Replayed};
-use crate::replica::internal::PageReplay;
-use crate::types::{LogIndex, Revision};
 
 impl Restore<'_> {
     /// Replays what `plan` gives. Returns `None` once that finds no route.

@@ -1,5 +1,9 @@
 //! Finds the entry that a cluster had reached at a time.
 
+use kuberaft_core::kv::internal::WallTime;
+use kuberaft_replica::replica::archive::ArchivePage;
+use kuberaft_types::types::Revision;
+
 use super::{FoundState, Restore, RestoreNotice};
 use crate::archive::bugs::ArchiveBug;
 use crate::archive::catalog::Catalog;
@@ -10,9 +14,6 @@ use crate::archive::plan::route::{Evidence, Router};
 use crate::archive::plan::target::{TimePlace, place_of_time};
 use crate::archive::plan::time_scan::{TimeScan, last_made_by};
 use crate::archive::reader::unless_unavailable;
-use crate::kv::internal::WallTime;
-use crate::replica::archive::ArchivePage;
-use crate::types::Revision;
 
 /// The entry that the cluster had reached, or the last one before the log ends or breaks.
 struct Reached {

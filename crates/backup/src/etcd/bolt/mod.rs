@@ -12,11 +12,10 @@
 mod reader;
 mod writer;
 
+// The storage defines the magic number, because it refuses to open a data directory that holds such a file.
+use kuberaft_replica::storage::internal::BOLT_MAGIC as MAGIC;
 pub(super) use reader::Bolt;
 pub(super) use writer::{BoltLayout, BoltWriter, Item};
-
-// The storage defines the magic number, because it refuses to open a data directory that holds such a file.
-use crate::storage::internal::BOLT_MAGIC as MAGIC;
 
 const VERSION: u32 = 2;
 const HEADER_BYTES: usize = 16;

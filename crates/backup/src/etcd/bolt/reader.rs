@@ -6,8 +6,9 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
+use kuberaft_replica::replica::snapshot::file::FileError;
+
 use super::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF, MAGIC, VERSION, checksum};
-use crate::replica::snapshot::file::FileError;
 
 const META_BYTES: usize = 64;
 const BUCKET: u32 = 1;

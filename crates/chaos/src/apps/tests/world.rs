@@ -11,8 +11,8 @@ use kuberaft_core::internal::MemberState;
 use kuberaft_core::random::Random;
 use kuberaft_node::api::connection::MemoryPort;
 use kuberaft_node::service::{Service, ServiceSettings, plant_leaving_by_creation};
-use kuberaft_runtime::internal::driver::internal::MemoryCluster;
-use kuberaft_runtime::internal::{HoldSafety, HoldsRequest, HoldsResponses};
+use kuberaft_runtime::driver::MemoryCluster;
+use kuberaft_runtime::{HoldSafety, HoldsRequest, HoldsResponses};
 use tokio::io::{
     AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, copy_bidirectional, duplex, split,
 };
@@ -98,7 +98,7 @@ impl World {
     async fn run(self: Arc<Self>) {
         loop {
             // Readiness goes by the system's clock, and must not depend on how fast this test runs.
-            let confirmed = Some(kuberaft_runtime::internal::driver::now().after(Duration::from_hours(1)));
+            let confirmed = Some(kuberaft_runtime::driver::now().after(Duration::from_hours(1)));
             for Member { service, .. } in locked(&self.members).iter().flatten() {
                 service.oversight.publish(Arc::new(MemberState { confirmed, ..MemberState::default() }));
             }

@@ -16,7 +16,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::task::AtomicWaker;
-use kuberaft_runtime::internal::TurnWaker;
+use kuberaft_runtime::TurnWaker;
 use tokio::task::coop::unconstrained;
 
 /// Enough to read one request, or to write one response, without yielding.

@@ -15,7 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
 use kuberaft_client::tls::{Idle, Watched};
-use kuberaft_runtime::internal::PortListener;
+use kuberaft_runtime::PortListener;
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use kuberaft_backup::internal::permission_message;
+use kuberaft_backup::permission_message;
 use kuberaft_core::kv::Keys;
 use kuberaft_core::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
 use kuberaft_core::kv::internal::{role_named, user_named};

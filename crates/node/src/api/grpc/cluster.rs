@@ -1,7 +1,7 @@
 //! etcd's service `Cluster`. A [`Reservation`] shows as a member that has not started.
 
 use kuberaft_core::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
-use kuberaft_runtime::internal::{AdvertisedUrls, dialled};
+use kuberaft_runtime::{AdvertisedUrls, dialled};
 use kuberaft_types::types::{Address, NodeId, Revision};
 use tonic::Status;
 

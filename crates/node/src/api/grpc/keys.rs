@@ -1,7 +1,7 @@
 //! Keys, ranges and transactions: between etcd's messages and the store's types.
 
 use bytes::Bytes;
-pub(super) use kuberaft_backup::internal::{key_value, signed};
+pub(super) use kuberaft_backup::{key_value, signed};
 use kuberaft_core::kv::{
     Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, RangeResult, Relation, Row, Sort,
     SortBy, Txn, TxnResult,

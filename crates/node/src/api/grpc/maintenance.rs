@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use kuberaft_backup::internal::{etcd_hash, write_etcd_snapshot};
+use kuberaft_backup::{etcd_hash, write_etcd_snapshot};
 use kuberaft_core::kv::access::AccessChange;
 use kuberaft_core::kv::follow::FollowChange;
 use kuberaft_core::kv::internal::row_estimate;
 use kuberaft_core::kv::{Keys, RevisionError};
 use kuberaft_core::membership::AdminRequest;
-use kuberaft_runtime::internal::driver::RoleName;
-use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::driver::RoleName;
 use kuberaft_types::types::{Consistency, NodeId, Revision};
 use tokio::time::Instant;
 use tonic::Status;

@@ -79,7 +79,7 @@ impl GrpcRoutes {
     pub(in crate::api) fn new(service: Arc<Service>) -> Self {
         service
             .maintenance
-            .hash_compactions_with(|view, at| kuberaft_backup::internal::etcd_compaction_hash(view, at).ok());
+            .hash_compactions_with(|view, at| kuberaft_backup::etcd_compaction_hash(view, at).ok());
         let (described, metrics) = (super::descriptors(), Arc::new(service.metrics.clone()));
         let route = |method: &'static Method| {
             let path = method.operation.name;

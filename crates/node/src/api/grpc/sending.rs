@@ -15,7 +15,7 @@ use futures_util::{Stream, StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use kuberaft_core::kv::Row;
-use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_runtime::time_slice::in_background;
 use prost::Message;
 use smallvec::SmallVec;
 use tokio::sync::mpsc;

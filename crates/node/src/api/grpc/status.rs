@@ -3,7 +3,7 @@
 
 use kuberaft_core::kv::access::AccessError;
 use kuberaft_core::membership::AdminReason;
-use kuberaft_runtime::internal::driver::WriteOutcome;
+use kuberaft_runtime::driver::WriteOutcome;
 use kuberaft_types::internal::shown_message;
 use tonic::{Code, Status};
 

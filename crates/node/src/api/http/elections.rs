@@ -3,8 +3,7 @@
 use axum::extract::Request;
 use kuberaft_client::client::internal::{ElectionEntry, ElectionsReport};
 use kuberaft_core::internal::MemberState;
-use kuberaft_runtime::internal::driver::internal::ElectionCause;
-use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus};
+use kuberaft_runtime::driver::{ElectionCause, Handle, ReplicaStatus};
 
 use super::HttpResult;
 use super::json::json;

@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, HeaderName};
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::StreamExt;
-use kuberaft_runtime::internal::driver::{NextEvent, Observed};
+use kuberaft_runtime::driver::{NextEvent, Observed};
 
 use super::problem::ProblemKinds;
 use super::query::Parameters;

@@ -6,8 +6,7 @@ use axum::http::{HeaderValue, header};
 use axum::response::IntoResponse;
 use kuberaft_client::client::internal::ElectionsReport;
 use kuberaft_client::metrics::internal::{ClusterMetrics, Scrape};
-use kuberaft_runtime::internal::driver::internal::InternalHandle;
-use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus, RoleName, unix_ms};
+use kuberaft_runtime::driver::{Handle, ReplicaStatus, RoleName, unix_ms};
 use kuberaft_types::internal::HealthReport;
 
 use super::problem::ProblemKinds;

@@ -3,7 +3,7 @@
 use std::sync::{OnceLock, PoisonError};
 use std::time::Duration;
 
-use kuberaft_runtime::internal::driver::MemoryReplica;
+use kuberaft_runtime::driver::MemoryReplica;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;

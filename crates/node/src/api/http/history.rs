@@ -1,7 +1,7 @@
 //! `GET /v1/history` and `GET /v1/revision`: the retained changes of one key, and the times of revisions.
 
 use axum::extract::Request;
-use kuberaft_backup::internal::rfc3339;
+use kuberaft_backup::rfc3339;
 use kuberaft_client::client::wire::{ChangeEntry, HistoryPage, WatchEvent};
 use kuberaft_core::kv::RowChange;
 

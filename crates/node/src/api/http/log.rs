@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kuberaft_client::client::wire::Text;
 use kuberaft_core::kv::internal::decode_outline;
 use kuberaft_core::kv::{Action, Op, Txn, Work};
-use kuberaft_runtime::internal::driver::{Entry, Payload};
+use kuberaft_runtime::driver::{Entry, Payload};
 use kuberaft_types::types::{LogIndex, Term};
 use serde::Serialize;
 

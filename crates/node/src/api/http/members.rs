@@ -6,7 +6,7 @@ use kuberaft_client::client::wire::{
     ChangeResult, MEMBERS_PREFIX, MemberDetail, MemberToAdd, MembersReport, TransferTo,
 };
 use kuberaft_core::membership::AdminRequest;
-use kuberaft_runtime::internal::driver::{Change, Configuration, Member, NewMember, ReplicaStatus};
+use kuberaft_runtime::driver::{Change, Configuration, Member, NewMember, ReplicaStatus};
 use kuberaft_types::types::NodeId;
 use tokio::time::Instant;
 

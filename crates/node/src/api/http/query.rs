@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use bytes::Bytes;
-use kuberaft_backup::internal::parse_rfc3339;
+use kuberaft_backup::parse_rfc3339;
 use kuberaft_client::client::internal::X_APPLIED;
 use kuberaft_client::client::wire::{Consistency, IDEMPOTENCY_KEY};
 use kuberaft_client::input;

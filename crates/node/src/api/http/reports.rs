@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use kuberaft_client::client::internal::{QuotaUsage, RollbackReport};
 use kuberaft_client::client::wire::StatusReport;
-use kuberaft_runtime::internal::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
+use kuberaft_runtime::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
 use kuberaft_types::internal::HealthReport;
 use kuberaft_types::types::{LogIndex, NodeId, Term};
 use serde::Serialize;

@@ -11,7 +11,7 @@ use axum::extract::Request;
 use axum::http::header;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_runtime::time_slice::in_background;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};

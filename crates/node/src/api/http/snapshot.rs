@@ -8,10 +8,10 @@ use axum::extract::Request;
 use axum::http::{HeaderName, header};
 use axum::response::IntoResponse;
 use futures_util::StreamExt;
-use kuberaft_backup::internal::rfc3339;
+use kuberaft_backup::rfc3339;
 use kuberaft_client::client::internal::X_CLUSTER;
 use kuberaft_client::client::wire::X_REVISION;
-use kuberaft_runtime::internal::driver::internal::wall_time;
+use kuberaft_runtime::driver::wall_time;
 
 use super::json::{json, parse, read_json};
 use super::query::Parameters;

@@ -11,8 +11,7 @@ use kuberaft_client::client::wire::{
     AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage,
 };
 use kuberaft_core::internal::Ailment;
-use kuberaft_runtime::internal::driver::internal::{InternalHandle, SupervisedReplica};
-use kuberaft_runtime::internal::driver::{Handle, Member, ReplicaStatus};
+use kuberaft_runtime::driver::{Handle, Member, ReplicaStatus, SupervisedReplica};
 use kuberaft_types::internal::HealthReport;
 use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 use serde::Serialize;

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use clap::ValueEnum;
 use kuberaft_core::kv::Keys;
 use kuberaft_core::kv::access::{AccessError, Principal};
-use kuberaft_runtime::internal::driver::WriteOutcome;
+use kuberaft_runtime::driver::WriteOutcome;
 use kuberaft_types::types::Revision;
 pub use queue::AuditLog;
 pub(super) use subject::Subject;

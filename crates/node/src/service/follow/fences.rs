@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::{FollowHost, FollowSource};
-use kuberaft_backup::internal::foreign_fence;
+use kuberaft_backup::foreign_fence;
 use kuberaft_core::kv::access::AccessError;
 use kuberaft_core::kv::follow::SourceLink;
 use kuberaft_core::kv::{Keys, RangeRequest, View};
-use kuberaft_runtime::internal::driver::WriteOutcome;
+use kuberaft_runtime::driver::WriteOutcome;
 use kuberaft_types::types::Revision;
 use tokio::time::{Instant, sleep};
 

@@ -11,7 +11,7 @@ use kuberaft_core::kv::{
     Action, Command, IdempotencyKey, Lease, LeaseRecord, Op, OpResult, Row, Store, Submission, Txn,
     TxnResult, View, Work,
 };
-use kuberaft_runtime::internal::driver::{StoreGuard, WriteOutcome};
+use kuberaft_runtime::driver::{StoreGuard, WriteOutcome};
 use kuberaft_types::types::{Consistency, LeaseId, LogIndex, Revision};
 use tokio::time::{Instant, timeout_at};
 

@@ -4,23 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use kuberaft_backup::follow::ports::{FollowEvent, FollowHost, FollowSource, SourceHash};
+use kuberaft_backup::etcd_hash;
+use kuberaft_backup::follow::ports::{FollowEvent, FollowHost, FollowSource};
 use kuberaft_backup::follow::{FollowError, FollowTask};
-use kuberaft_backup::internal::{FollowExtras, etcd_hash};
 use kuberaft_core::kv::access::{AccessChange, AccessError, Principal};
 use kuberaft_core::kv::follow::{FollowChange, FollowState, FollowStep};
 use kuberaft_core::kv::internal::{ABRIDGED_LEVEL, AbridgedRevision, SubmitError};
 use kuberaft_core::kv::{Submission, View, Work};
-use kuberaft_runtime::internal::driver::internal::InternalHandle;
-use kuberaft_runtime::internal::driver::{Handle, Refusal, WriteSource};
+use kuberaft_runtime::driver::{Handle, Refusal, WriteSource};
 use kuberaft_types::types::{ClusterId, Revision};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::service::RequestError;
 use crate::service::proposals::compression::{compressed, may_compress};
-use crate::source::{SourceClient, SourceConnection, SourceKind};
+use crate::source::{SourceClient, SourceConnection};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -102,61 +100,31 @@ impl Follower {
     }
 }
 
-impl FollowExtras<SourceConnection> for Follower {
-    fn stretches_verification(&self) -> bool {
-        !self.is_interval_set
-    }
-
-    fn is_login_refused(&self) -> BoxFuture<'_, bool> {
-        Box::pin(self.source.is_login_refused())
-    }
-
-    fn propose_abridged(&self, revision: AbridgedRevision) -> BoxFuture<'_, Result<(), FollowError>> {
-        Box::pin(async move {
-            if self.replica.feature_level() < ABRIDGED_LEVEL {
-                return Err(FollowError::Blocked(format!(
-                    "following has paused, because revision {} of the source needs feature level {ABRIDGED_LEVEL}: upgrade all members, \
-                     and run `kuberaft member finalize-upgrade`",
-                    revision.revision()
-                )));
-            }
-            self.submit(AccessChange::FollowAbridged(revision.into())).await
-        })
-    }
-
-    fn hash_of_large<'a>(
-        &'a self,
-        source: &'a SourceConnection,
-    ) -> BoxFuture<'a, Result<SourceHash, FollowError>> {
-        Box::pin(async {
-            match source.kind().await? {
-                SourceKind::Kuberaft => source.hash().await,
-                SourceKind::Etcd | SourceKind::Etcd35 => source.hash_of_snapshot().await,
-            }
-        })
-    }
-
-    fn refuses_writes<'a>(
-        &'a self,
-        source: &'a SourceConnection,
-    ) -> BoxFuture<'a, Result<bool, FollowError>> {
-        Box::pin(source.refuses_writes())
-    }
-
-    fn guards_users_when_fenced<'a>(
-        &'a self,
-        source: &'a SourceConnection,
-    ) -> BoxFuture<'a, Result<bool, FollowError>> {
-        Box::pin(async { Ok(source.kind().await? != SourceKind::Etcd35) })
-    }
-}
-
 fn delayed(refusal: Refusal) -> FollowError {
     FollowError::Delayed(RequestError::from(refusal).to_string())
 }
 
 impl FollowHost for Follower {
     type Source = SourceConnection;
+
+    fn stretches_verification(&self) -> bool {
+        !self.is_interval_set
+    }
+
+    async fn is_login_refused(&self) -> bool {
+        self.source.is_login_refused().await
+    }
+
+    async fn propose_abridged(&self, revision: AbridgedRevision) -> Result<(), FollowError> {
+        if self.replica.feature_level() < ABRIDGED_LEVEL {
+            return Err(FollowError::Blocked(format!(
+                "following has paused, because revision {} of the source needs feature level {ABRIDGED_LEVEL}: upgrade all members, \
+                 and run `kuberaft member finalize-upgrade`",
+                revision.revision()
+            )));
+        }
+        self.submit(AccessChange::FollowAbridged(revision.into())).await
+    }
 
     async fn connect(&self, expected: Option<ClusterId>) -> Result<SourceConnection, FollowError> {
         let source = self.source.connect(expected).await?;

@@ -8,9 +8,9 @@ pub(super) mod status;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kuberaft_backup::follow::lead;
 use kuberaft_backup::follow::ports::FollowHost;
-use kuberaft_backup::internal::lead_with;
-use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::driver::Handle;
 use tokio::time::sleep;
 
 pub(super) use self::host::Follower;
@@ -73,7 +73,7 @@ async fn lead_when_elected(follower: &Follower) {
         if has_work() {
             follower.forget_progress();
             tokio::select! {
-                () = Box::pin(lead_with(follower, follower, follower.source.settings.verify_interval)) => {}
+                () = Box::pin(lead(follower, follower.source.settings.verify_interval)) => {}
                 () = async { while has_work() { sleep(interval).await; } } => {}
             }
         }

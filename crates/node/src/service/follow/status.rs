@@ -9,7 +9,7 @@ use kuberaft_client::client::wire::{FollowReport, FollowStage};
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::follow::{FollowFault, FollowPhase, FollowState};
 use kuberaft_core::kv::internal::time_of_revision;
-use kuberaft_runtime::internal::driver::unix_ms;
+use kuberaft_runtime::driver::unix_ms;
 use kuberaft_types::types::{LeaseId, Revision};
 use serde::{Deserialize, Serialize};
 

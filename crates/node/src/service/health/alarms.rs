@@ -2,7 +2,7 @@
 
 use kuberaft_client::client::wire::FollowStage;
 use kuberaft_core::kv::access::AccessError;
-use kuberaft_runtime::internal::driver::StoreSummary;
+use kuberaft_runtime::driver::StoreSummary;
 
 use super::HealthOps;
 use crate::service::ReasonCode;

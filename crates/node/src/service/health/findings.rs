@@ -6,8 +6,7 @@ use kuberaft_client::client::internal::QuotaUsage;
 use kuberaft_client::tls::internal::certificate_expiries;
 use kuberaft_core::internal::{Condition, FindingCode, ReplicaFacts, Survey, condition_of};
 use kuberaft_core::kv::internal::{FOOTPRINT_LEVEL, tenants_near_quota};
-use kuberaft_runtime::internal::driver::internal::{SupervisedReplica, replica_facts};
-use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus, unix_ms};
+use kuberaft_runtime::driver::{Handle, ReplicaStatus, SupervisedReplica, replica_facts, unix_ms};
 use kuberaft_types::internal::HealthReport;
 use kuberaft_types::types::NodeId;
 

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use kuberaft_core::internal::{CodedReason, Currency, Obstacle, ReadinessFacts, STALENESS_MAX, obstacles};
 use kuberaft_core::kv::access::AccessError;
-use kuberaft_runtime::internal::driver::internal::replica_facts;
-use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus};
+use kuberaft_runtime::driver::{Handle, ReplicaStatus, replica_facts};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::access::AccessOps;

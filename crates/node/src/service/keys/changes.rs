@@ -1,7 +1,7 @@
 //! Lists the retained changes below a prefix, without their values.
 
 use bytes::Bytes;
-use kuberaft_backup::internal::rfc3339;
+use kuberaft_backup::rfc3339;
 use kuberaft_client::client::internal::{ChangePage, ChangesFrom, KeyChange};
 use kuberaft_client::client::wire::Text;
 use kuberaft_core::kv::internal::{changes_after, time_of_revision};

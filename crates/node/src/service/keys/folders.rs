@@ -142,7 +142,7 @@ mod tests {
     use std::time::Duration;
 
     use kuberaft_core::kv::{Condition, Txn};
-    use kuberaft_runtime::internal::driver::MemoryReplica;
+    use kuberaft_runtime::driver::MemoryReplica;
 
     use super::*;
     use crate::service::{Service, ServiceSettings};

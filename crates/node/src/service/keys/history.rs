@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_backup::internal::rfc3339;
+use kuberaft_backup::rfc3339;
 use kuberaft_core::kv::access::Need;
 use kuberaft_core::kv::internal::{TimeError, WallTime, changes_after, revision_at, time_of_revision};
 use kuberaft_core::kv::{Keys, RevisionError, Row, RowChange, View};
-use kuberaft_runtime::internal::driver::internal::wall_time;
+use kuberaft_runtime::driver::wall_time;
 use kuberaft_types::types::{Consistency, Revision};
 use tokio::time::Instant;
 

@@ -1,6 +1,6 @@
 //! Runs reads that scan many rows on other threads, so that the I/O threads keep serving.
 
-use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_runtime::time_slice::in_background;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};

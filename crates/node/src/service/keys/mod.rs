@@ -17,7 +17,7 @@ use kuberaft_core::kv::{
     Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
     TxnLimits, TxnResult, View, Work,
 };
-use kuberaft_runtime::internal::driver::StoreGuard;
+use kuberaft_runtime::driver::StoreGuard;
 use kuberaft_types::types::{Consistency, Revision, SMALL_REQUEST_BYTES};
 use tokio::time::Instant;
 

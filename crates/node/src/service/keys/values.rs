@@ -26,7 +26,7 @@ impl RequestError {
             return Self::unanswered();
         }
         Self {
-            outcome: kuberaft_runtime::internal::driver::WriteOutcome::Unknown,
+            outcome: kuberaft_runtime::driver::WriteOutcome::Unknown,
             detail: format!("the request was carried out, but {self}").into(),
             ..self
         }

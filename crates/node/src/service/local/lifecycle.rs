@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use kuberaft_core::internal::Obstacle;
 use kuberaft_core::membership::internal::awaits_promotion;
-use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::driver::Handle;
 use tokio::time::{Instant, sleep};
 
 use super::LocalReplica;

@@ -8,7 +8,7 @@ pub(super) mod stale;
 use std::sync::{Arc, OnceLock};
 
 use kuberaft_client::metrics::Metrics;
-use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::driver::Handle;
 use kuberaft_types::types::{FeatureLevel, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -46,7 +46,7 @@ pub(super) struct Milestones {
     /// Whether the node has been ready since it started.
     pub(super) has_started: watch::Sender<bool>,
     pub(super) draining: watch::Sender<bool>,
-    pub(super) stale_readers: kuberaft_runtime::internal::StaleReaders,
+    pub(super) stale_readers: kuberaft_runtime::StaleReaders,
 }
 
 /// What exists once the node has a replica.

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use kuberaft_core::kv::{Op, Txn};
-use kuberaft_runtime::internal::driver::RoleName;
+use kuberaft_runtime::driver::RoleName;
 use kuberaft_types::types::Revision;
 use tokio::time::Instant;
 

@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 
 use kuberaft_core::kv::View;
-use kuberaft_runtime::internal::driver::Handle;
-use kuberaft_runtime::internal::driver::internal::InternalHandle;
-use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_runtime::driver::Handle;
+use kuberaft_runtime::time_slice::in_background;
 use kuberaft_types::types::Revision;
 use tokio::sync::watch;
 

@@ -3,7 +3,7 @@
 use kuberaft_core::kv::Command;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, Principal};
 use kuberaft_core::kv::internal::without_time;
-use kuberaft_runtime::internal::driver::{Entry, LogPage, Payload};
+use kuberaft_runtime::driver::{Entry, LogPage, Payload};
 use kuberaft_types::types::LogIndex;
 use tokio::time::Instant;
 

@@ -12,9 +12,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use kuberaft_runtime::internal::driver::internal::InternalHandle;
-use kuberaft_runtime::internal::driver::{NextEvent, Save, unix_ms};
-use kuberaft_runtime::internal::time_slice::in_background;
+use kuberaft_runtime::driver::{NextEvent, Save, unix_ms};
+use kuberaft_runtime::time_slice::in_background;
 use kuberaft_types::types::{ClusterId, Consistency, Revision};
 use serde::Deserialize;
 use tokio::runtime::Handle;

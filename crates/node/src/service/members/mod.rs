@@ -14,8 +14,8 @@ use kuberaft_core::membership::{
     JoinOrigin, JoinStep, PodCheck, RemovedBy, ToLeader, check_new_member, check_peer_addr, is_done, on_join,
     on_join_without_leader, removed_by, silent_before_replaced,
 };
-use kuberaft_runtime::internal::MemberUrls;
-use kuberaft_runtime::internal::driver::{Configuration, Handle, NewMember, ReplicaStatus};
+use kuberaft_runtime::MemberUrls;
+use kuberaft_runtime::driver::{Configuration, Handle, NewMember, ReplicaStatus};
 use kuberaft_types::internal::{Backoff, shown_name};
 use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId};
 use tokio::time::{Instant, sleep};

@@ -3,7 +3,7 @@
 use kuberaft_client::client::internal::RollbackReport;
 use kuberaft_core::internal::Finalization;
 use kuberaft_core::membership::{AdminError, AdminReason, AdminRequest};
-use kuberaft_runtime::internal::driver::{Change, Configuration, Handle, ReplicaStatus};
+use kuberaft_runtime::driver::{Change, Configuration, Handle, ReplicaStatus};
 use kuberaft_types::types::{FeatureLevel, LogIndex};
 use tokio::time::Instant;
 

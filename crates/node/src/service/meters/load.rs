@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::{Stream, stream};
 use kuberaft_client::client::internal::{MemberLatency, Percentiles};
 use kuberaft_client::metrics::Metrics;
-use kuberaft_runtime::internal::driver::{Handle, unix_ms};
+use kuberaft_runtime::driver::{Handle, unix_ms};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -127,7 +127,7 @@ impl LoadMeter {
             leases: metrics.kv_leases.get(),
             apply_lag: status.commit_index.0.saturating_sub(status.applied_index.0),
             replication_lag: (status.leader == Some(status.node_id)).then(|| lags.max().unwrap_or(0)),
-            memory_bytes: kuberaft_runtime::internal::resident_bytes(),
+            memory_bytes: kuberaft_runtime::resident_bytes(),
             disk_bytes: metrics.storage_bytes.get(),
             disk_free_bytes: metrics.storage_free_bytes.get(),
         }
@@ -219,7 +219,7 @@ fn bound_us(bucket: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use futures_util::StreamExt;
-    use kuberaft_runtime::internal::driver::MemoryReplica;
+    use kuberaft_runtime::driver::MemoryReplica;
 
     use super::*;
     use crate::service::{Service, ServiceSettings};

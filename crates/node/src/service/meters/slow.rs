@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use kuberaft_client::client::internal::SlowRequest;
-use kuberaft_runtime::internal::driver::unix_ms;
+use kuberaft_runtime::driver::unix_ms;
 use tokio::time::Instant;
 
 use super::MeterOps;

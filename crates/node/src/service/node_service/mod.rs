@@ -6,8 +6,8 @@ mod setup;
 use std::sync::{Arc, OnceLock};
 
 use kuberaft_client::metrics::Metrics;
-use kuberaft_runtime::internal::MemberUrls;
-use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::MemberUrls;
+use kuberaft_runtime::driver::Handle;
 
 use super::access::{AccessOps, AuthSettings, Authenticator};
 use super::audit::{AuditLog, AuditOps};
@@ -238,7 +238,7 @@ impl Service {
 
     /// Returns where the service notes its stale reads.
     #[must_use]
-    pub fn stale_readers(&self) -> kuberaft_runtime::internal::StaleReaders {
+    pub fn stale_readers(&self) -> kuberaft_runtime::StaleReaders {
         self.local.state.stale_readers.clone()
     }
 

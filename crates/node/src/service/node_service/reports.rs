@@ -2,9 +2,8 @@
 
 use std::time::Instant;
 
-use kuberaft_runtime::internal::driver::internal::InternalHandle;
-use kuberaft_runtime::internal::driver::{Handle, ReplicaStatus};
-use kuberaft_runtime::internal::supervision::ThreadMonitor;
+use kuberaft_runtime::driver::{Handle, ReplicaStatus};
+use kuberaft_runtime::supervision::ThreadMonitor;
 use kuberaft_types::types::NodeId;
 
 use super::Service;

@@ -6,8 +6,7 @@ use std::time::Duration;
 use kuberaft_core::internal::was_complete;
 use kuberaft_core::kv::internal::Repairs;
 use kuberaft_core::membership::Administrator;
-use kuberaft_runtime::internal::driver::Handle;
-use kuberaft_runtime::internal::driver::internal::{SupervisedReplica, replica_facts};
+use kuberaft_runtime::driver::{Handle, SupervisedReplica, replica_facts};
 use tokio::time::Instant;
 
 use super::Service;

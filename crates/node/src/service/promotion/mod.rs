@@ -10,7 +10,7 @@ use kuberaft_client::client::wire::{FollowAction, FollowStage};
 use kuberaft_core::kv::access::{AccessChange, AccessError};
 use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowState, SourceLink};
 use kuberaft_core::membership::first_revision;
-use kuberaft_runtime::internal::driver::unix_ms;
+use kuberaft_runtime::driver::unix_ms;
 use kuberaft_types::types::Revision;
 use tokio::time::{Instant, timeout_at};
 

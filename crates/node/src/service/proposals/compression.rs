@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kuberaft_core::kv::Submission;
 use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, compress_entry};
-use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::driver::Handle;
 use tokio::task::spawn_blocking;
 
 /// A smaller value gains too little for the attempt: a Kubernetes Lease of 500 bytes shrinks by a fifth.

@@ -15,7 +15,7 @@ use kuberaft_core::kv::{
     Command, Compare, CompareTarget, IdempotencyKey, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row,
     Txn, TxnResult,
 };
-use kuberaft_runtime::internal::driver::WriteOutcome;
+use kuberaft_runtime::driver::WriteOutcome;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::types::{LogIndex, Revision};
 

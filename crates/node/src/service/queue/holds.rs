@@ -19,7 +19,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kuberaft_core::kv::View;
-use kuberaft_runtime::internal::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
+use kuberaft_runtime::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
 use kuberaft_types::types::Revision;
 use tokio::time::{sleep, timeout};
 

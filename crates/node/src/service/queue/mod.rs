@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kuberaft_core::kv::{
     Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, RowChange, Sort, SortBy, Txn,
 };
-use kuberaft_runtime::internal::HeldKey;
+use kuberaft_runtime::HeldKey;
 use kuberaft_types::types::{Consistency, LeaseId, Revision, RowRevision};
 
 use self::claim::Claim;

@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use kuberaft_core::kv::internal::{CompactedHistory, keep_compacted, release_compacted};
-use kuberaft_runtime::internal::driver::Handle;
-use kuberaft_runtime::internal::driver::internal::InternalHandle;
+use kuberaft_runtime::driver::Handle;
 use kuberaft_types::types;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;

@@ -4,7 +4,7 @@ use std::thread;
 
 use futures_util::FutureExt;
 use kuberaft_core::kv::{Condition, Op, Txn};
-use kuberaft_runtime::internal::driver::MemoryReplica;
+use kuberaft_runtime::driver::MemoryReplica;
 use kuberaft_types::types;
 
 use super::*;

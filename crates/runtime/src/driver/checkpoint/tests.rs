@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crossbeam_channel::unbounded;
+use kuberaft_core::kv::internal::{StateMachine, StateRecord, stored_bytes};
+use kuberaft_core::kv::{Condition, Row, Store, Txn};
+use kuberaft_replica::storage::internal::OpenedData;
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_replica::storage::{Checkpoint, DataDir};
+use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, Term};
 
 use super::*;
-use crate::kv::internal::{StateMachine, StateRecord, stored_bytes};
-use crate::kv::{Condition, Row, Store, Txn};
-use crate::storage::internal::OpenedData;
-use crate::storage::wal::Options;
-use crate::storage::{Checkpoint, DataDir};
-use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, Term};
 
 /// Batches that a test sends before anything is taken, at most.
 const CHANGES: usize = 1_000;

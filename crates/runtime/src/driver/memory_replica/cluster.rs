@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crossbeam_channel::Receiver;
+use kuberaft_core::kv::internal::bound_of;
+use kuberaft_core::kv::{Action, Command, Op, OpResult, Submission, Txn, TxnResult, View, Work};
+use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_types::types::{IdempotencyKey, LogIndex, LogTime, NodeId, Term};
 use tokio::sync::oneshot;
 
 use super::MemoryReplica;
 use crate::driver::messages::{Callers, Request, WriteReply};
 use crate::driver::{Refusal, RefusalReason, RoleName};
-use crate::kv::internal::bound_of;
-use crate::kv::{Action, Command, Op, OpResult, Submission, Txn, TxnResult, View, Work};
-use crate::raft::FEATURE_LEVEL;
-use crate::types::{IdempotencyKey, LogIndex, LogTime, NodeId, Term};
 
 /// After so long without contact, a leader is replaced and a follower knows that it has none.
 const ELECTION_TIME: Duration = Duration::from_millis(1_500);

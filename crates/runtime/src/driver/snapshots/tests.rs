@@ -3,14 +3,14 @@
 use std::ops::ControlFlow;
 
 use crossbeam_channel::bounded;
+use kuberaft_core::raft::Event;
+use kuberaft_replica::storage::DataDir;
+use kuberaft_replica::storage::internal::OpenedData;
+use kuberaft_replica::storage::wal::Options;
+use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, Term};
 
 use super::*;
 use crate::driver::shutdown;
-use crate::raft::Event;
-use crate::storage::DataDir;
-use crate::storage::internal::OpenedData;
-use crate::storage::wal::Options;
-use crate::types::{ClusterId, LogIndex, LogPosition, Term};
 
 #[test]
 fn the_core_hears_of_a_whole_snapshot_and_metrics_of_all() {

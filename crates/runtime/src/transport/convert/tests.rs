@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use kuberaft_core::raft::{Configuration, Member};
+use kuberaft_types::types::{FeatureLevel, LogTime, NodeId};
 use prost::Message as _;
 
 use super::*;
-use crate::raft::{Configuration, Member};
-use crate::types::{FeatureLevel, LogTime, NodeId};
 
 fn at(index: u64, term: u64) -> LogPosition {
     LogPosition { index: LogIndex(index), term: Term(term) }

@@ -2,8 +2,9 @@
 
 use std::task::Wake;
 
+use kuberaft_types::types::ReadId;
+
 use super::*;
-use crate::types::ReadId;
 
 fn outbox(messages_max: usize, bytes_max: usize) -> Arc<Outbox> {
     let failures = IntCounter::new("failures", "of this test").unwrap();
@@ -89,7 +90,7 @@ fn refuses_what_no_peer_would_take() {
     let _frames = outbox.open(proto::Frame::default());
     assert_eq!(outbox.push(forward(&[ENTRY_BYTES_MAX + 1])), Err(SendError::TooLarge));
     outbox.push(forward(&[ENTRY_BYTES_MAX])).unwrap();
-    let answers = vec![(ProposalId(1), Ok(crate::types::LogPosition::default())); ITEMS_MAX + 1];
+    let answers = vec![(ProposalId(1), Ok(kuberaft_types::types::LogPosition::default())); ITEMS_MAX + 1];
     assert_eq!(outbox.push(Signal::Forwarded { answers }.into()), Err(SendError::TooLarge));
 }
 

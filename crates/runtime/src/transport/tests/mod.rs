@@ -12,6 +12,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kuberaft_client::metrics::Metrics;
+use kuberaft_core::membership::{
+    AdminFuture, AdminRequest, Administrator, Bootstrap, BootstrapRecord, Entrance, Formed, InitialCluster,
+    InitialMember, Intent, JoinPolicy, Local, RemovedBy, Standing,
+};
+use kuberaft_core::raft::{Append, Configuration, Entry, Member, Message, Payload, Signal};
+use kuberaft_replica::replica::snapshot::{Receive, SnapshotOutcome};
+use kuberaft_types::types::{
+    ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, Term,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
@@ -20,15 +30,7 @@ use tonic::Code;
 
 use super::proto::peer_client::PeerClient;
 use super::*;
-use crate::membership::{
-    AdminFuture, AdminRequest, Administrator, Bootstrap, BootstrapRecord, Entrance, Formed, InitialCluster,
-    InitialMember, Intent, JoinPolicy, Local, RemovedBy, Standing,
-};
-use crate::metrics::Metrics;
-use crate::raft::{Append, Configuration, Entry, Member, Message, Payload, Signal};
-use crate::replica::snapshot::{Receive, SnapshotOutcome};
 use crate::supervision::Tasks;
-use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, Term};
 
 const X: ClusterId = ClusterId(0x10);
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -123,7 +125,7 @@ async fn start_among(
     let serving = service.clone();
     let server = tokio::spawn(async move {
         let stopped = async { drop(stopped.await) };
-        serve(listener, serving, stopped).await.unwrap();
+        serve_peers(crate::PortListener::Tcp(listener), serving, stopped).await.unwrap();
     });
     TestPeer { local, service, directory, disk, addresses: addresses.clone(), port, settings, stop, server }
 }
@@ -269,13 +271,12 @@ impl Traffic {
 
 #[tokio::test]
 async fn each_change_of_whether_a_peer_has_watchers_is_reported_before_its_next_message() {
-    use crate::driver::internal::PeerNews::HasWatchers;
+    use crate::driver::PeerNews::HasWatchers;
     let addresses = Addresses::default();
     let members = [(1, NAMES[0]), (2, NAMES[1])];
     let (report, reported) = std::sync::mpsc::channel();
     let mut leader = start(&addresses, NAMES[0], 1, member_of(X)).await;
-    leader.directory =
-        super::internal::reporting_news(&leader.directory, move |_, news| _ = report.send(news));
+    leader.directory = leader.directory.reporting_news(move |_, news| _ = report.send(news));
     let follower = start(&addresses, NAMES[1], 2, member_of(X)).await;
     let [mut receiver, sender] = [&leader, &follower].map(|peer| peer.run(X, &members));
     for (watchers, expected) in [(0, Some(false)), (1, Some(true)), (2, None), (0, Some(false))] {

@@ -1,11 +1,11 @@
 //! Messages of nodes that nobody knows, and of those that somebody who can be trusted knows.
 
+use kuberaft_client::metrics::Metrics;
+use kuberaft_client::tls::{HeldSecret, PeerTls, Port};
+use kuberaft_types::types::{LogIndex, Term};
 use tokio_stream::iter;
 
 use super::*;
-use crate::metrics::Metrics;
-use crate::tls::{HeldSecret, PeerTls, Port};
-use crate::types::{LogIndex, Term};
 
 const DAY: Duration = Duration::from_hours(24);
 

@@ -1,10 +1,10 @@
 //! Snapshots over real connections: whole, with breaks, refused, of no use any more.
 
+use kuberaft_replica::replica::snapshot::{CHUNK_BYTES_MAX, Chunk, Cut, Header, Receive, SnapshotRefused};
+use kuberaft_types::types::{LogIndex, LogPosition, Term};
 use tokio_stream::iter;
 
 use super::*;
-use crate::replica::snapshot::{CHUNK_BYTES_MAX, Chunk, Cut, Header, Receive, SnapshotRefused};
-use crate::types::{LogIndex, LogPosition, Term};
 
 const POSITION: LogPosition = LogPosition { index: LogIndex(500), term: Term(3) };
 

@@ -1,9 +1,9 @@
 //! What else has a say before a cluster is formed is asked first, at each step.
 
+use kuberaft_core::membership::Permission;
 use tokio::sync::watch;
 
 use super::*;
-use crate::membership::Permission;
 
 /// Says no as often as it is told to, and then continues with the next step.
 struct Reluctant {

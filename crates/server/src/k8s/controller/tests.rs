@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use kuberaft_core::membership::{AdminFuture, Administrator, RemovedBy};
 use kuberaft_node::service::{ServiceSettings, no_members};
-use kuberaft_runtime::internal::driver::{Configuration, Member, MemoryReplica, PeerStatus};
+use kuberaft_runtime::driver::{Configuration, Member, MemoryReplica, PeerStatus};
 use serde_json::json;
 
 use super::*;

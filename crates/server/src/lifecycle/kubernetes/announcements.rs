@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use kuberaft_core::internal::FindingCode;
 use kuberaft_replica::storage::StorageError;
-use kuberaft_runtime::internal::driver::{
-    Configuration, Handle, NextEvent, Observation, ReplicaStatus, RoleName,
-};
+use kuberaft_runtime::driver::{Configuration, Handle, NextEvent, Observation, ReplicaStatus, RoleName};
 use kuberaft_types::internal::Finding;
 use kuberaft_types::types::NodeId;
 use tokio::sync::{Notify, watch};
@@ -222,7 +220,7 @@ impl Witness {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_runtime::internal::driver::Member;
+    use kuberaft_runtime::driver::Member;
     use kuberaft_types::types::LogIndex;
 
     use super::*;

@@ -10,7 +10,7 @@ use kuberaft_core::kv::access::{ACCESS_LEVEL, Access, ROOT, ROTATION_LEVEL};
 use kuberaft_core::kv::internal::user_named;
 use kuberaft_node::api::http::desired_access;
 use kuberaft_node::service::{DesiredAccess, Service};
-use kuberaft_runtime::internal::driver::{Handle, RoleName};
+use kuberaft_runtime::driver::{Handle, RoleName};
 use kuberaft_types::internal::on_one_line;
 use kuberaft_types::types::Password;
 use tokio::time::{Instant, sleep};

@@ -23,9 +23,9 @@ use kuberaft_core::membership::{
 };
 use kuberaft_node::service::OpenTo;
 use kuberaft_replica::storage::Place;
-use kuberaft_runtime::internal::driver::{Handle, NewMember};
-use kuberaft_runtime::internal::supervision::{Spawned, Tasks};
-use kuberaft_runtime::internal::transport::{Surroundings, SurroundingsFuture};
+use kuberaft_runtime::driver::{Handle, NewMember};
+use kuberaft_runtime::supervision::{Spawned, Tasks};
+use kuberaft_runtime::transport::{Surroundings, SurroundingsFuture};
 use kuberaft_types::types::ClusterId;
 pub use peer_secret::kept_secret;
 pub(super) use peer_secret::{PodSecret, write as write_private};

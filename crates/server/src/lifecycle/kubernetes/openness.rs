@@ -6,7 +6,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use kuberaft_runtime::internal::driver::Handle;
+use kuberaft_runtime::driver::Handle;
 use kuberaft_types::internal::Backoff;
 use tokio::sync::mpsc;
 use tokio::time::sleep;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kuberaft_client::metrics::Metrics;
 use kuberaft_client::tls::{HeldSecret, PeerSource, PeerTls, SecretSettings, SecretSource};
-use kuberaft_runtime::internal::supervision::{Spawned, Tasks};
+use kuberaft_runtime::supervision::{Spawned, Tasks};
 use kuberaft_types::internal::Backoff;
 
 use super::Kubernetes;

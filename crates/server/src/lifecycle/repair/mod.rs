@@ -18,7 +18,7 @@ use kuberaft_replica::storage::data_dir::internal::{
 };
 use kuberaft_replica::storage::internal::disk_fault;
 use kuberaft_replica::storage::wal::Options;
-use kuberaft_runtime::internal::driver::{ReplicaFailure, unix_ms};
+use kuberaft_runtime::driver::{ReplicaFailure, unix_ms};
 use kuberaft_types::internal::Backoff;
 use tokio::task::spawn_blocking;
 

@@ -9,10 +9,9 @@ use kuberaft_core::internal::{
 };
 use kuberaft_replica::storage::data_dir::internal::DamagedData;
 use kuberaft_replica::storage::space::free_bytes;
-use kuberaft_runtime::internal::driver;
-use kuberaft_runtime::internal::driver::unix_ms;
-use kuberaft_runtime::internal::transport::Asker;
-use kuberaft_runtime::internal::transport::internal::{Consultation, ask_for_change, consult};
+use kuberaft_runtime::driver;
+use kuberaft_runtime::driver::unix_ms;
+use kuberaft_runtime::transport::{Asker, Consultation};
 use kuberaft_types::types::NodeId;
 use tokio::time::sleep;
 
@@ -80,7 +79,7 @@ impl Replacing<'_> {
                     self.say("asking the leader to replace this member");
                     self.record.successor = Some(successor);
                     store_record(config, &self.record).await?;
-                    if let Err(error) = ask_for_change(&self.asker, &leader, change, expected).await {
+                    if let Err(error) = self.asker.ask_for_change(&leader, change, expected).await {
                         let why = format!("the leader did not replace it: {error}");
                         if !self.treatment.survives_refusal() {
                             break why;
@@ -115,8 +114,7 @@ impl Replacing<'_> {
         };
         let everyone = self.addresses.everyone(pods.as_ref().unwrap_or(self.addresses.listed()));
         let others = everyone.others(&self.asker.local.name);
-        join_all(others.map(|other| consult(&self.asker, &other.name, self.treatment.ticket(), blocked)))
-            .await
+        join_all(others.map(|other| self.asker.consult(&other.name, self.treatment.ticket(), blocked))).await
     }
 
     async fn round(&mut self) -> Result<TreatmentStep, ServerError> {

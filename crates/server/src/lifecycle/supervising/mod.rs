@@ -14,14 +14,10 @@ use kuberaft_core::internal::{
 use kuberaft_core::kv::internal::ValuePeers;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::data_dir::internal::{is_state_error, recorded_notes, recorded_repairs};
-use kuberaft_runtime::internal::driver;
-use kuberaft_runtime::internal::driver::internal::{SupervisedReplica, replica_facts};
-use kuberaft_runtime::internal::driver::{Handle, ReplicaFailure};
-use kuberaft_runtime::internal::supervision::Spawned;
-use kuberaft_runtime::internal::transport::internal::{
-    RepairPort, heard_bulletins, link_to, post_bulletin, serve_repairs, stream_changes, value_peers,
-};
-use kuberaft_runtime::internal::transport::{PeerDirectory, Peers};
+use kuberaft_runtime::driver;
+use kuberaft_runtime::driver::{Handle, ReplicaFailure, SupervisedReplica, replica_facts};
+use kuberaft_runtime::supervision::Spawned;
+use kuberaft_runtime::transport::{PeerDirectory, Peers, RepairPort};
 use kuberaft_types::types::LogPosition;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -88,7 +84,7 @@ impl Supervision {
             record: recorded_repairs(&config.data_dir),
             earlier: node.restart.earlier.clone(),
         };
-        let values = value_peers(peers.clone(), listening.peer_io.clone());
+        let values = peers.clone().value_peers(listening.peer_io.clone());
         if let Some(repairs) = SupervisedReplica(replica).repairs() {
             repairs.fetch_from(&values);
         }
@@ -96,7 +92,7 @@ impl Supervision {
         let state = listening.service.oversight.connect(news_in.clone());
         let port =
             RepairPort { replica: replica.clone(), metrics: listening.metrics.clone(), state, news: news_in };
-        serve_repairs(&node.peer_service, port);
+        node.peer_service.serve_repairs(port);
         let (halts, halted) = mpsc::channel(1);
         let task = SupervisorTask {
             supervisor: Supervisor::new(driver::now(), driver::unix_ms(), start),
@@ -156,7 +152,7 @@ struct SupervisorTask {
 impl SupervisorTask {
     async fn run(mut self, mut told: mpsc::Receiver<News>, mut stop: watch::Receiver<bool>) {
         let errands = Arc::clone(&self.errands);
-        let (mut streams, mut calls) = (stream_changes(&self.directory), errands.calls.lock().await);
+        let (mut streams, mut calls) = (self.directory.stream_changes(), errands.calls.lock().await);
         let mut news = None;
         loop {
             let is_last = *stop.borrow_and_update();
@@ -197,14 +193,14 @@ impl SupervisorTask {
             replica: replica_facts(&replica.0.status()),
             succession: replica.succession(),
             storage: replica.take_storage_facts(),
-            bulletins: &heard_bulletins(&self.peers),
-            link_to: &|id| link_to(&self.directory, id),
+            bulletins: &self.peers.heard_bulletins(),
+            link_to: &|id| self.directory.link_to(id),
         };
         for action in self.supervisor.step(driver::now(), &measured, news) {
             match action {
                 Action::Advise(advice) => replica.advise(advice),
                 Action::Ration(ration) => replica.ration(ration),
-                Action::Post(bulletin) => post_bulletin(&self.peers, &bulletin.encode().into()),
+                Action::Post(bulletin) => self.peers.post_bulletin(&bulletin.encode().into()),
                 Action::Publish(state) => self.errands.service.oversight.publish(state),
                 Action::Warn(what) => tracing::warn!("{what}"),
                 Action::Report { begun, ended } => self.errands.report(&begun, &ended),

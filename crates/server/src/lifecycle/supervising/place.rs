@@ -9,10 +9,10 @@ use kuberaft_core::internal::Halt;
 use kuberaft_core::membership::Local;
 use kuberaft_core::membership::internal::{Testimony, on_list, worth_asking};
 use kuberaft_node::service::Service;
-use kuberaft_runtime::internal::driver::{Handle, ReplicaFailure};
-use kuberaft_runtime::internal::transport::internal::{PlaceCheck, Witness};
-use kuberaft_runtime::internal::transport::{
-    Asker, MembershipProblem, MembershipQuery, Misplacement, Surroundings, TransportSettings,
+use kuberaft_runtime::driver::{Handle, ReplicaFailure};
+use kuberaft_runtime::transport::{
+    Asker, MembershipProblem, MembershipQuery, Misplacement, PlaceCheck, Surroundings, TransportSettings,
+    Witness,
 };
 use tokio::sync::Mutex;
 

@@ -3,17 +3,18 @@
 use std::io;
 use std::sync::Arc;
 
+use kuberaft_core::kv::internal::ClockPeriod;
+use kuberaft_core::raft::Configuration;
+use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
+
 use super::*;
 use crate::archive::catalog::{ItemState, Soundness};
 use crate::archive::entry_id::EntryId;
 use crate::archive::object::{LogObject, ObjectTimes, Timeline};
 use crate::archive::plan::upkeep::window;
 use crate::archive::ports::{StoreFailure, StoreFailureKind};
-use crate::kv::internal::ClockPeriod;
 use crate::names::Backup;
-use crate::raft::Configuration;
-use crate::replica::snapshot::file::About;
-use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
 
 const MIB: u64 = 1 << 20;
 const NOW: WallTime = WallTime(1_000_000_000);

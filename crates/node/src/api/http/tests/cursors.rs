@@ -94,7 +94,7 @@ async fn a_listing_crosses_versions_during_an_upgrade() {
     let server = with_keys(LAST_WITHOUT_CHECKSUMS).await;
     let others_run = |second, third| {
         let levels = [(NodeId(2), second), (NodeId(3), third)].into();
-        let confirmed = Some(kuberaft_runtime::internal::driver::now());
+        let confirmed = Some(kuberaft_runtime::driver::now());
         server.service.oversight.publish(Arc::new(MemberState {
             levels,
             confirmed,

@@ -1,6 +1,6 @@
 //! The stream of events.
 
-use kuberaft_runtime::internal::driver::{Observation, RoleName};
+use kuberaft_runtime::driver::{Observation, RoleName};
 use kuberaft_types::types::{NodeId, Term};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

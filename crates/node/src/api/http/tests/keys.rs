@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kuberaft_runtime::internal::driver::{Refusal, RefusalReason, WriteOutcome};
+use kuberaft_runtime::driver::{Refusal, RefusalReason, WriteOutcome};
 
 use super::*;
 

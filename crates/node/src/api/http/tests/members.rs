@@ -6,7 +6,7 @@ use std::time::Duration;
 use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, RemovedBy,
 };
-use kuberaft_runtime::internal::driver::{Change, Member, NewMember, PeerStatus};
+use kuberaft_runtime::driver::{Change, Member, NewMember, PeerStatus};
 use kuberaft_types::types::LogIndex;
 use serde_json::json;
 

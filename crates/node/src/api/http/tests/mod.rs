@@ -28,7 +28,7 @@ mod watch;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use kuberaft_runtime::internal::driver::MemoryReplica;
+use kuberaft_runtime::driver::MemoryReplica;
 use kuberaft_types::types::NodeId;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -108,7 +108,7 @@ impl TestServer {
         let service = Service::sample_with(service, auth, audit);
         let (stop, stopped) = oneshot::channel();
         let served = tokio::spawn(serve_port(
-            kuberaft_runtime::internal::PortListener::Tcp(listener),
+            kuberaft_runtime::PortListener::Tcp(listener),
             access,
             service.clone(),
             http,

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use kuberaft_runtime::internal::driver::RoleName;
+use kuberaft_runtime::driver::RoleName;
 use kuberaft_types::types::{FeatureLevel, LogIndex, Term};
 
 use super::*;

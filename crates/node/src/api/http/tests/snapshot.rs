@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kuberaft_runtime::internal::driver::{Refusal, RefusalReason, Save, WriteOutcome};
+use kuberaft_runtime::driver::{Refusal, RefusalReason, Save, WriteOutcome};
 
 use super::*;
 

@@ -24,7 +24,7 @@ async fn a_stream_of_events_outlives_the_idle_timeout() {
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
     stream.write_all(b"GET /v1/events HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     idle_times(&server, 3).await;
-    let lost = kuberaft_runtime::internal::driver::Observation::PeerLost { peer: NodeId(3) };
+    let lost = kuberaft_runtime::driver::Observation::PeerLost { peer: NodeId(3) };
     server.replica.publish(&lost);
     let mut text = String::new();
     while !text.contains("event: peer_lost") {
@@ -122,7 +122,7 @@ async fn a_client_that_takes_nothing_loses_its_connection_in_the_end() {
     stream.write_all(b"GET /v1/snapshot HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     let settings = HttpSettings { idle_timeout: Duration::from_millis(50), ..HttpSettings::default() };
     let (access, service) = (PortAccess::CLIENTS, Arc::clone(&server.service));
-    let listener = kuberaft_runtime::internal::PortListener::Tcp(listener);
+    let listener = kuberaft_runtime::PortListener::Tcp(listener);
     let (connections, never) =
         (crate::api::http::ConnectionSettings::default(), Box::pin(std::future::pending()));
     tokio::spawn(crate::api::connection::serve_port(listener, access, service, settings, connections, never));

@@ -12,7 +12,7 @@ use kuberaft_client::client::wire::{
 use kuberaft_client::client::{ClientError, ClusterClient, Consistency, Credentials};
 use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, LOGOUT_LEVEL};
-use kuberaft_runtime::internal::driver::Configuration;
+use kuberaft_runtime::driver::Configuration;
 use kuberaft_types::types::{Condition, Password};
 use serde_json::json;
 

@@ -1,8 +1,13 @@
-//! What only the workspace may ask of a [`Handle`]. It is a trait, because a released type gets no new public method.
+//! What the service asks of a [`Handle`]: writes, pages of the archive, and what apply observes.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use kuberaft_client::metrics::Metrics;
+use kuberaft_core::kv;
+use kuberaft_core::kv::internal::{SubmitResult, ValueCache};
+use kuberaft_replica::replica::archive::{ArchivePage, StateStamp};
+use kuberaft_types::types::{LogIndex, Revision};
 use tokio::sync::oneshot;
 
 use super::{GRACE, Handle, Refusal, ReplicaStatus, RoleName, Save, WriteSource, await_answer};
@@ -10,17 +15,14 @@ use crate::driver::clock;
 use crate::driver::doorbell::Doorbell;
 use crate::driver::messages::{ApplyPayer, Request, WriteReply};
 use crate::driver::repair_thread::locked;
-use crate::kv;
-use crate::kv::internal::{SubmitResult, ValueCache};
-use crate::metrics::Metrics;
-use crate::replica::archive::{ArchivePage, StateStamp};
-use crate::types::{LogIndex, Revision};
 
-/// The methods of [`Handle`] that are no part of the API.
-pub trait InternalHandle {
-    /// Replicates an encoded submission within the fair share of `source`, and returns what applying it did. A refusal says
-    /// whether the write may still take effect. Returns within `timeout` and half a second.
-    fn submit(
+impl Handle {
+    /// Replicates an encoded submission within the fair share of `source`, and returns what applying it did. Returns within
+    /// `timeout` and half a second.
+    ///
+    /// # Errors
+    /// A refusal, which says whether the write may still take effect.
+    pub fn submit(
         &self,
         source: WriteSource,
         command: Bytes,
@@ -29,57 +31,8 @@ pub trait InternalHandle {
         self.submit_for(None, source, command, timeout)
     }
 
-    /// As [`InternalHandle::submit`]. If the entry is costly to apply, `payer` hears of it.
-    fn submit_for(
-        &self,
-        payer: Option<ApplyPayer>,
-        source: WriteSource,
-        command: Bytes,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<SubmitResult, Refusal>> + Send;
-
-    /// Has a follower exchange a message with its leader now. So the leader learns before the next heartbeat that there are
-    /// watchers here, and this node learns what is committed.
-    fn contact_leader(&self);
-
-    /// A snapshot of whatever this node has applied.
-    fn stale_snapshot(&self, timeout: Duration) -> impl Future<Output = Result<Save, Refusal>> + Send;
-
-    /// Returns the next encoded page of applied entries, from `from` on or from the first one that the log still has, and the
-    /// index after it. Without `from`, the page is empty and names the next entry. The flag is set if more entries are ready.
-    fn archive_page(
-        &self,
-        from: Option<LogIndex>,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<(Bytes, LogIndex, bool), Refusal>> + Send;
-
-    /// Has apply call `observe` for each compaction, with the state before it and its revision. Only the first call counts.
-    fn on_compaction(&self, observe: impl Fn(kv::View, Revision) + Send + Sync + 'static);
-
-    /// Has apply call `take` with the history that an entry has compacted. It must not block.
-    fn on_compacted_history(&self, take: impl Fn(kv::internal::CompactedHistory) + Send + Sync + 'static);
-
-    /// The last entry that is applied. The status shows it only after the core's next turn.
-    fn applied_index(&self) -> LogIndex;
-
-    /// Returns the applied index, and the revision and digest at that very index.
-    fn applied_stamp(&self) -> Option<StateStamp>;
-
-    /// Returns how many values or value files are damaged.
-    fn damaged_values(&self) -> usize;
-
-    /// Returns whether only writes that free space are taken, because this node's disk is low, or those of a leader's followers.
-    fn rejects_growth(&self) -> bool;
-
-    /// Lets a lone request on the current runtime wake only one of its workers. That runtime must have I/O enabled.
-    fn install_doorbell(&self);
-
-    /// Brings the metrics of the cache up to date.
-    fn measure_values(&self, metrics: &Metrics);
-}
-
-impl InternalHandle for Handle {
-    async fn submit_for(
+    /// As [`Self::submit`]. If the entry is costly to apply, `payer` hears of it.
+    pub async fn submit_for(
         &self,
         payer: Option<ApplyPayer>,
         source: WriteSource,
@@ -93,7 +46,8 @@ impl InternalHandle for Handle {
         await_answer(self.gathering.wait_for(answer), timeout).await.map(|(answer, _receipt)| answer)
     }
 
-    fn install_doorbell(&self) {
+    /// Lets a lone request on the current runtime wake only one of its workers. That runtime must have I/O enabled.
+    pub fn install_doorbell(&self) {
         // Without one, responses only take a little longer.
         if tokio::runtime::Handle::current().metrics().num_workers() > 1
             && let Ok(doorbell) = Doorbell::new()
@@ -102,13 +56,16 @@ impl InternalHandle for Handle {
         }
     }
 
-    fn contact_leader(&self) {
+    /// Has a follower exchange a message with its leader now. So the leader learns before the next heartbeat that there are
+    /// watchers here, and this node learns what is committed.
+    pub fn contact_leader(&self) {
         if self.status().role == RoleName::Follower {
             let _ = self.ask(Request::Read { timeout: GRACE, reply: oneshot::channel().0 });
         }
     }
 
-    async fn stale_snapshot(&self, timeout: Duration) -> Result<Save, Refusal> {
+    /// A snapshot of whatever this node has applied.
+    pub async fn stale_snapshot(&self, timeout: Duration) -> Result<Save, Refusal> {
         let cut = self.cut(timeout).await?;
         let ReplicaStatus { cluster_id, node_id, .. } = self.status();
         let id = getrandom::u64().unwrap_or(clock::now().0);
@@ -117,7 +74,9 @@ impl InternalHandle for Handle {
         Ok(Save::new(cut, cluster_id, node_id, id, taken_unix_ms))
     }
 
-    async fn archive_page(
+    /// Returns the next encoded page of applied entries, from `from` on or from the first one that the log still has, and the
+    /// index after it. Without `from`, the page is empty and names the next entry. The flag is set if more entries are ready.
+    pub async fn archive_page(
         &self,
         from: Option<LogIndex>,
         timeout: Duration,
@@ -144,32 +103,42 @@ impl InternalHandle for Handle {
         Ok((page.encode(), next, has_more))
     }
 
-    fn on_compaction(&self, observe: impl Fn(kv::View, Revision) + Send + Sync + 'static) {
+    /// Has apply call `observe` for each compaction, with the state before it and its revision. Only the first call counts.
+    pub fn on_compaction(&self, observe: impl Fn(kv::View, Revision) + Send + Sync + 'static) {
         self.store.on_compaction(Box::new(observe));
     }
 
-    fn on_compacted_history(&self, take: impl Fn(kv::internal::CompactedHistory) + Send + Sync + 'static) {
-        crate::replica::internal::on_compacted_history(&self.store, Box::new(take));
+    /// Has apply call `take` with the history that an entry has compacted. It must not block.
+    pub fn on_compacted_history(
+        &self,
+        take: impl Fn(kv::internal::CompactedHistory) + Send + Sync + 'static,
+    ) {
+        kuberaft_replica::replica::internal::on_compacted_history(&self.store, Box::new(take));
     }
 
-    fn applied_index(&self) -> LogIndex {
+    /// The last entry that is applied. The status shows it only after the core's next turn.
+    pub fn applied_index(&self) -> LogIndex {
         self.feeds.stamps.since(LogIndex(u64::MAX)).1
     }
 
-    fn applied_stamp(&self) -> Option<StateStamp> {
+    /// Returns the applied index, and the revision and digest at that very index.
+    pub fn applied_stamp(&self) -> Option<StateStamp> {
         self.feeds.stamps.latest()
     }
 
-    fn damaged_values(&self) -> usize {
+    /// Returns how many values or value files are damaged.
+    pub fn damaged_values(&self) -> usize {
         let files = locked(&self.links().damage).value_files;
         files + self.value_cache().map_or(0, |cache| cache.repairs.suspects())
     }
 
-    fn rejects_growth(&self) -> bool {
+    /// Returns whether only writes that free space are taken, because this node's disk is low, or those of a leader's followers.
+    pub fn rejects_growth(&self) -> bool {
         self.links().core.rejects_growth()
     }
 
-    fn measure_values(&self, metrics: &Metrics) {
+    /// Brings the metrics of the cache up to date.
+    pub fn measure_values(&self, metrics: &Metrics) {
         let usage = self.value_cache().map_or_default(ValueCache::usage);
         for (gauge, bytes) in [
             (&metrics.storage_value_cache_bytes, usage.bytes),
