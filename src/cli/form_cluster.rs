@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use kuberaft_replica::storage::DataDir;
-use kuberaft_replica::storage::data_dir::internal::FormationOrder;
+use kuberaft_replica::storage::data_dir::FormationOrder;
 use kuberaft_server::config::Span;
 
 use super::{CliError, print};

@@ -3,7 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use kuberaft_replica::storage::internal::Invocation;
+use kuberaft_replica::storage::Invocation;
 
 /// Returns how this process was started.
 pub(super) fn current() -> Invocation {

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use kuberaft_backup::{PointError, RestoreError, StopError, StoreFailure};
 use kuberaft_client::client::{ClientError, Endpoint};
-use kuberaft_replica::replica::archive::ArchiveError;
-use kuberaft_replica::replica::snapshot::file::FileError;
+use kuberaft_replica::parts::archive::ArchiveError;
+use kuberaft_replica::parts::snapshot::file::FileError;
 
 use crate::bucket::reason;
 

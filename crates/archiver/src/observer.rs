@@ -8,7 +8,7 @@ use kuberaft_backup::{ArchiverEvent, EtcdSnapshot, RestoreNotice};
 use kuberaft_client::client::Endpoint;
 use kuberaft_client::types::Revision;
 use kuberaft_core::kv::internal::WallTime;
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::snapshot::file::About;
 
 /// Receives progress and notices, from any thread.
 pub trait ArchiveObserver: Send + Sync {

@@ -9,8 +9,7 @@ use kuberaft_backup::{
 };
 use kuberaft_core::kv::internal::{WallTime, time_of_revision};
 use kuberaft_core::kv::{Row, View};
-use kuberaft_replica::replica::archive::{Replay, ReplayGoal};
-use kuberaft_replica::replica::internal::PageReplay;
+use kuberaft_replica::parts::archive::{Replay, ReplayGoal};
 
 use crate::error::ReadError;
 use crate::observer::{ArchiveNotice, ArchiveObserver};

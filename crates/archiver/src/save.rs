@@ -11,7 +11,7 @@ use kuberaft_backup::{
 };
 use kuberaft_client::client::internal::snapshot_within;
 use kuberaft_client::client::{ClientError, Consistency, Endpoint};
-use kuberaft_replica::replica::snapshot::file::{About, FileError, Totals};
+use kuberaft_replica::parts::snapshot::file::{About, FileError, Totals};
 
 use crate::connection::ClusterAccess;
 use crate::error::{SaveError, SnapshotRefusal, StoreError};

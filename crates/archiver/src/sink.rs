@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
 use kuberaft_backup::{Backup, describe, verify_chunks};
-use kuberaft_replica::replica::snapshot::file::{About, FileError, Totals};
+use kuberaft_replica::parts::snapshot::file::{About, FileError, Totals};
 
 use crate::bucket::{Bucket, Upload};
 use crate::error::{SaveError, StoreError};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kuberaft_backup::{EtcdSnapshot, EtcdTrust, Keyring, RestoreError, describe};
-use kuberaft_replica::replica::snapshot::file::{About, FileError};
+use kuberaft_replica::parts::snapshot::file::{About, FileError};
 use tempfile::NamedTempFile;
 
 use crate::bucket::Bucket;

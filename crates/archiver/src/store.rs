@@ -12,8 +12,8 @@ use kuberaft_backup::{
     ArchiveStore, Keyring, RestoreError, StoreFailure, StoreFailureKind, StoreRequest, StoredFile,
     UnsealError, describe, verify_chunks,
 };
-use kuberaft_replica::replica::archive::{Replay, ReplayGoal};
-use kuberaft_replica::replica::snapshot::file::{About, FileError};
+use kuberaft_replica::parts::archive::{Replay, ReplayGoal};
+use kuberaft_replica::parts::snapshot::file::{About, FileError};
 
 use crate::bucket::OpenBucket;
 use crate::error::{ReadError, StoreError};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::ClusterId;
 
 use crate::archive::error::PointError;

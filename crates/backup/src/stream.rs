@@ -6,9 +6,9 @@ use std::io::{self, PipeReader, Read, Write};
 use std::ops::ControlFlow;
 use std::thread;
 
-use kuberaft_replica::replica::archive::Replayed;
-use kuberaft_replica::replica::internal::NoStaging;
-use kuberaft_replica::replica::snapshot::file::{About, FileError, Save, SnapshotReader, Totals};
+use kuberaft_replica::parts::NoStaging;
+use kuberaft_replica::parts::archive::Replayed;
+use kuberaft_replica::parts::snapshot::file::{About, FileError, Save, SnapshotReader, Totals};
 
 /// Reads the description with which a backup begins.
 ///

@@ -13,7 +13,7 @@ use kuberaft_core::membership::Standing;
 use kuberaft_core::plant::Plant;
 use kuberaft_core::raft::{AdminRefusal, Change, Configuration, NewMember, RoleName};
 use kuberaft_core::random::Random;
-use kuberaft_replica::replica::turn::Request;
+use kuberaft_replica::parts::turn::Request;
 use kuberaft_replica::storage::wal::{Owner, Wal};
 use kuberaft_types::types::{LogIndex, NodeId, RequestId};
 

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use kuberaft_core::kv::Txn;
 use kuberaft_core::raft::internal::{Input, role_deadline};
-use kuberaft_replica::replica::internal::inform;
 use kuberaft_types::types::{Condition, Instant, LogIndex, NodeId, Term};
 
 use crate::agenda::SimEvent;
@@ -80,7 +79,7 @@ impl Cluster {
     pub(crate) fn set_pre_vote(&mut self, is_on: bool) {
         self.setup.raft.pre_vote = is_on;
         for process in self.machines.iter_mut().filter_map(|machine| machine.process.as_mut()) {
-            inform(&mut process.dispatcher, self.now, Input::PreVote(is_on));
+            process.dispatcher.inform(self.now, Input::PreVote(is_on));
         }
     }
 

@@ -6,8 +6,8 @@ use kuberaft_core::kv::View;
 use kuberaft_core::kv::internal::StateView;
 use kuberaft_core::raft;
 use kuberaft_core::raft::HardState;
-use kuberaft_replica::replica::recovery::{RecoveryError, StoredReplica, recover};
-use kuberaft_replica::storage::internal::{CheckpointStore, disk_fault};
+use kuberaft_replica::parts::recovery::{RecoveryError, StoredReplica, recover};
+use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::{Owner, RecoveredLog, Wal};
 use kuberaft_replica::storage::{Fit, check_fit};
 use kuberaft_types::types::{Instant, LogIndex, LogPosition};
@@ -74,7 +74,7 @@ impl Cluster {
                     self.machines[node].flipped && self.setup.failures.damages_files && has_state;
                 let (fault, is_of_state) = match &error {
                     RecoveryError::Storage(error) => {
-                        (disk_fault(error), is_state_error(error) || why.contains(UNREADABLE))
+                        (error.disk_fault(), is_state_error(error) || why.contains(UNREADABLE))
                     }
                     _ => (None, false),
                 };
@@ -210,11 +210,7 @@ impl Cluster {
     pub(super) fn note_refused(&mut self, node: usize, peer: kuberaft_types::types::NodeId) {
         let machine = &mut self.machines[node];
         if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
-            kuberaft_replica::replica::internal::inform(
-                &mut process.dispatcher,
-                machine.clock.local(self.now),
-                raft::internal::Input::Refused(peer),
-            );
+            process.dispatcher.inform(machine.clock.local(self.now), raft::internal::Input::Refused(peer));
             self.wake(node);
         }
     }

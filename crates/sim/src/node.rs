@@ -16,17 +16,13 @@ use kuberaft_core::kv::{
 };
 use kuberaft_core::raft::{ApplyInput, Event, LogInput, Raft};
 use kuberaft_core::random::Random;
-use kuberaft_replica::replica::internal::{
-    BatchApply, BatchChanges, BatchOutput, DiskPolicy, ReplicaParts, StartSettings, start_replica,
-};
-use kuberaft_replica::replica::recovery::RecoveredReplica;
-use kuberaft_replica::replica::snapshot::{Cut, Shelf};
-pub(super) use kuberaft_replica::replica::turn::Completion;
-use kuberaft_replica::replica::turn::{
-    ApplyJob, Dispatcher, LaneLimits, Request, Task, Waiters, WriteSource,
-};
-use kuberaft_replica::replica::{
-    Apply, Checkpointer, LogOutput, ReplicaLog, RetentionSettings, SharedStore, StoreGuard,
+use kuberaft_replica::parts::recovery::RecoveredReplica;
+use kuberaft_replica::parts::snapshot::{Cut, Shelf};
+pub(super) use kuberaft_replica::parts::turn::Completion;
+use kuberaft_replica::parts::turn::{ApplyJob, Dispatcher, LaneLimits, Request, Task, Waiters, WriteSource};
+use kuberaft_replica::parts::{
+    Apply, BatchChanges, BatchOutput, Checkpointer, DiskPolicy, LogOutput, ReplicaLog, ReplicaParts,
+    RetentionSettings, SharedStore, StartSettings, StoreGuard, start_replica,
 };
 use kuberaft_replica::storage::{Checkpoint, StorageError};
 use kuberaft_types::types::{Instant, LogIndex, NodeId, ProposalId, RequestId};

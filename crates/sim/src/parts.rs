@@ -7,8 +7,7 @@ use kuberaft_core::internal::{Halt, Stage};
 use kuberaft_core::kv::internal::WallTime;
 use kuberaft_core::raft::internal::Input;
 use kuberaft_core::raft::{ApplyInput, Event, HaltReason, LogInput, Message, Observation, RoleName, Signal};
-use kuberaft_replica::replica::internal::inform;
-use kuberaft_replica::replica::turn::{End, Task};
+use kuberaft_replica::parts::turn::{End, Task};
 use kuberaft_types::types::{Instant, LogIndex, NodeId};
 
 use crate::agenda::SimEvent;
@@ -93,7 +92,7 @@ impl Cluster {
         let held = machine.holds_elections;
         let wall = WallTime(machine.wall_origin.0 + now.0);
         let process = self.process(node);
-        inform(&mut process.dispatcher, local, Input::WallClock(wall));
+        process.dispatcher.inform(local, Input::WallClock(wall));
         process.turn_at = None;
         let before = process.raft().status(local).commit_index;
         let may_time_out = !held || process.leads;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_core::kv::{OpResult, Row, TxnResult};
-use kuberaft_replica::replica::turn::Request;
+use kuberaft_replica::parts::turn::Request;
 
 use crate::agenda::SimEvent;
 use crate::clients::{Asking, ClientCall, ClientReaction, Ending, Reply, Token};

@@ -20,10 +20,9 @@ use kuberaft_core::membership::internal::{Lineage, Testimony, on_call, on_start}
 use kuberaft_core::raft::internal::Promised;
 use kuberaft_core::raft::{Message, Status};
 use kuberaft_core::random::Random;
-use kuberaft_replica::replica::Core;
-use kuberaft_replica::replica::internal::heed;
+use kuberaft_replica::parts::Core;
 use kuberaft_replica::storage::files::{File, Files};
-use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::types::{Instant, LogIndex, NodeId};
 
 use crate::agenda::SimEvent;
@@ -247,7 +246,7 @@ impl Cluster {
         }
         match on_start(&own, &answers) {
             Ok(caution) => {
-                heed(core, caution);
+                core.heed(caution);
                 if self.has_gone_back(node) {
                     self.tell(|| format!("n{} went back, and starts with {caution:?}", node + 1));
                     self.invariants.let_in(node);

@@ -6,7 +6,7 @@ use kuberaft_core::kv::access::ACCESS_LEVEL;
 use kuberaft_core::plant::Planted;
 use kuberaft_core::raft;
 use kuberaft_core::random::Random;
-use kuberaft_replica::replica::turn::Credits;
+use kuberaft_replica::parts::turn::Credits;
 use kuberaft_types::types::FeatureLevel;
 
 use crate::disk::DiskTraits;

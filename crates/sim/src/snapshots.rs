@@ -7,9 +7,8 @@ use std::sync::PoisonError;
 
 use kuberaft_core::internal::Stage;
 use kuberaft_core::raft::{Event, RoleName};
-use kuberaft_replica::replica::internal::{CheckpointWork, set_replaced_bytes};
-use kuberaft_replica::replica::snapshot::{Chunk, Cut, Header, Receiving, Sending, SnapshotRefused};
-use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_replica::parts::snapshot::{Chunk, Cut, Header, Receiving, Sending, SnapshotRefused};
+use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::types::{Instant, LogPosition, NodeId};
 
 use crate::agenda::SimEvent;
@@ -216,7 +215,7 @@ impl Cluster {
         let Process { dispatcher, state, snapshots, .. } = self.process(node);
         let term = dispatcher.core().raft().status(local).term;
         let state = state.lock().unwrap_or_else(PoisonError::into_inner);
-        set_replaced_bytes(&mut snapshots.receiving, (!state.is_stand_in()).then_some(replaced_bytes));
+        snapshots.receiving.set_replaced_bytes((!state.is_stand_in()).then_some(replaced_bytes));
         let next = snapshots.receiving.offer(now, term, free_bytes, from, header, move || state.stage())?;
         if next == Some(0) && !self.is_calm && self.random.chance(250) {
             self.fill_disk_soon(node);

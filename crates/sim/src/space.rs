@@ -6,11 +6,9 @@ use std::sync::PoisonError;
 
 use kuberaft_core::internal::RoomMeasure;
 use kuberaft_core::raft::internal::Advice;
-use kuberaft_replica::replica::internal::{
-    CheckpointWork, Circumstances, DiskMeasurement, DiskVerdict, log_extent, segment_bytes,
-    set_circumstances, set_trailing_bytes,
-};
-use kuberaft_replica::storage::internal::{CheckpointStore, closed_segment_bytes};
+use kuberaft_replica::parts::{Circumstances, DiskMeasurement, DiskVerdict};
+use kuberaft_replica::storage::closed_segment_bytes;
+use kuberaft_replica::storage::state::CheckpointStore;
 
 use crate::cluster::{Cluster, DIRECTORY};
 use crate::node::{Completion, Machine};
@@ -25,13 +23,13 @@ impl Machine {
         let process = self.process.as_mut().filter(|process| process.runs)?;
         if self.state.free_bytes().is_some() {
             // A small volume keeps no closed segment as trailing log.
-            set_trailing_bytes(&mut process.log, 0);
+            process.log.set_trailing_bytes(0);
         }
         let state = process.state.lock().unwrap_or_else(PoisonError::into_inner);
         let verdict = process.disk_policy.judge(DiskMeasurement {
             free_bytes: self.free_bytes,
             log_volume: None,
-            segment_bytes: segment_bytes(&process.log),
+            segment_bytes: process.log.segment_bytes(),
             rewrite_bytes: state.rewrite_room_bytes(process.checkpointer.live_bytes()),
             // The moment for which a disk is crowded is over before anything measures it.
             is_checkpoint_refused: process.checkpointer.lacks_room() && !state.was_crowded,
@@ -102,12 +100,12 @@ impl Cluster {
             let advice = process.supervised.as_ref().map_or(&unsupervised, |supervised| &supervised.advice);
             let known = Circumstances {
                 room: verdict.room,
-                log: log_extent(&process.log),
+                log: process.log.extent(),
                 damaged_through: damaged_through.unwrap_or_default(),
                 advice: advice.clone(),
                 watched: watched.clone(),
             };
-            set_circumstances(&mut process.dispatcher, machine.clock.local(self.now), known);
+            process.dispatcher.set_circumstances(machine.clock.local(self.now), known);
             if let Some(event) = verdict.event() {
                 process.done(Completion::Event(event));
                 self.wake(node);

@@ -16,10 +16,9 @@ use kuberaft_core::kv::internal::{StateRecord, StateView, StoredBytes, ValueCach
 use kuberaft_core::kv::{Row, View};
 use kuberaft_core::plant::Planted;
 use kuberaft_core::random::Random;
-use kuberaft_replica::storage::internal::{CheckpointStore, StagingArea};
-use kuberaft_replica::storage::state::internal::{
-    BlockItem, Collection, CollectionPlan, DiskPressure, Garbage, LiveState, Located, RecordedFile, RowStub,
-    StateBytes, StateRules, Survey, ValueFiles, is_covered,
+use kuberaft_replica::storage::state::{
+    BlockItem, CheckpointStore, Collection, CollectionPlan, DiskPressure, Garbage, LiveState, Located,
+    RecordedFile, RowStub, StagingArea, StateBytes, StateRules, Survey, ValueFiles, is_covered,
 };
 use kuberaft_replica::storage::{Checkpoint, StorageError};
 use kuberaft_types::types::{Instant, LogPosition, RowRevision};

@@ -7,7 +7,7 @@ use kuberaft_core::kv::access::{AccessChange, Permission, Principal, ROOT, Right
 use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, compress_entry};
 use kuberaft_core::kv::{Keys, Submission, Work};
 use kuberaft_core::random::Random;
-use kuberaft_replica::replica::turn::Request;
+use kuberaft_replica::parts::turn::Request;
 
 use crate::agenda::SimEvent;
 use crate::clients::{ClientCall, Token};

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kuberaft_client::types::{ClusterId, LogIndex, Name, NodeId};
 use kuberaft_core::membership::InitialMember;
-use kuberaft_replica::storage::internal::Marker;
+use kuberaft_replica::storage::Marker;
 use kuberaft_server::config::{GivenPeerTls, InitialCluster, PeerTlsFlags};
 use kuberaft_server::lifecycle::kept_secret;
 use kuberaft_server::recovery::{

@@ -16,9 +16,8 @@ use kuberaft_archiver::{ArchiveNotice, ArchiveObserver, Restorable, open_either,
 use kuberaft_backup::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
 use kuberaft_client::types::{ClusterId, Name, Revision};
 use kuberaft_core::membership::LONG_REVISION;
-use kuberaft_replica::replica::snapshot::file::{About, Totals};
-use kuberaft_replica::storage::internal::abandon_restore;
-use kuberaft_replica::storage::is_empty;
+use kuberaft_replica::parts::snapshot::file::{About, Totals};
+use kuberaft_replica::storage::{abandon_restore, is_empty};
 use kuberaft_types::internal::{Column, Table};
 use serde::Serialize;
 

@@ -10,7 +10,7 @@ use kuberaft_core::membership::{
     InitialMember, JoinPolicy, Local, RemovedBy, Standing,
 };
 use kuberaft_core::raft::Configuration;
-use kuberaft_replica::replica::snapshot::{Chunk, Header, Receive, SnapshotRefused};
+use kuberaft_replica::parts::snapshot::{Chunk, Header, Receive, SnapshotRefused};
 use kuberaft_runtime::supervision::Tasks;
 use kuberaft_runtime::transport;
 use kuberaft_runtime::transport::{

@@ -5,33 +5,36 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use kuberaft_client::types::IoId;
-use kuberaft_core::kv::{Record, Row};
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::{StateRecord, StateView};
 use kuberaft_core::raft::AppendEntries;
-use kuberaft_replica::replica::recovery::{StoredReplica, survivor};
+use kuberaft_replica::parts::recovery::{StoredReplica, survivor};
+use kuberaft_replica::storage::data_dir::OpenedData;
+use kuberaft_replica::storage::state::StagingArea;
 use kuberaft_replica::storage::wal::Options;
-use kuberaft_replica::storage::{Checkpoint, DataDir, NewData, Opened, Remake, Staging};
+use kuberaft_replica::storage::{Checkpoint, DataDir, NewData, Remake};
 
 use crate::harness::{Cluster, Node, until};
 
 /// Changes a value in the state of a node that does not run, as no checksum would notice.
 fn change_state(root: &Path) {
     let data = DataDir::open_existing(root, Options::default()).unwrap();
-    let Opened { lock, identity, wal, recovered: found, state } = data.into_parts().unwrap();
+    let OpenedData { lock, identity, wal, recovered: found, state } = OpenedData::of(data).unwrap();
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
     let found = survivor(disk, &BTreeSet::new()).unwrap();
     let cluster_id = identity.cluster_id.unwrap();
     let remake =
         Remake { node_id: identity.node_id, name: identity.name, cluster_id, place: None, audit: Vec::new() };
     let new = NewData::begin(root, &lock, remake, Options::default()).unwrap();
-    let mut records: Vec<Record> = found.view.records().collect();
+    let mut records: Vec<StateRecord> = found.view.state_records().collect();
     let row = records.iter_mut().find_map(|record| match record {
-        Record::Row(row) if row.key() == b"key-7" => Some(row),
+        StateRecord::Row(row) if row.key() == b"key-7" => Some(row),
         _ => None,
     });
     let row = row.expect("the key is there");
     let (at, created) = (row.revision(), row.create_revision());
     *row = Row::put(at, b"key-7", b"another value", created, row.version(), row.lease());
-    let mut staging = new.stage().unwrap();
+    let mut staging = new.stage_state().unwrap();
     staging.write(&records).unwrap();
     staging.seal().unwrap();
     let snapshot = found.snapshot;
@@ -50,7 +53,7 @@ fn change_state(root: &Path) {
         commit_index: snapshot.position.index,
         entries: Vec::new(),
     };
-    new.install(staging, checkpoint, &first).unwrap();
+    new.install_state(staging, checkpoint, &first).unwrap();
 }
 
 fn differing(node: &Node) -> bool {

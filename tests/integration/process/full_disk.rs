@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use kuberaft_client::types::{ClusterId, LeaseId, LogIndex, LogPosition, Revision, RowRevision, Term};
-use kuberaft_core::kv::{Record, Row};
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::space::free_bytes;
-use kuberaft_replica::storage::state::{SledStaging, SledState};
+use kuberaft_replica::storage::state::{CheckpointStore, SledStagingArea, SledStore, StagingArea};
 use kuberaft_replica::storage::wal::Options;
-use kuberaft_replica::storage::{Checkpoint, DataDir, Staging, StateStore, StorageError};
+use kuberaft_replica::storage::{Checkpoint, DataDir, StorageError};
 
 use crate::harness::{Cluster, Folder, noise, report, until};
 
@@ -37,14 +39,14 @@ fn can_mount() -> bool {
     can
 }
 
-fn row(revision: u64) -> Record {
+fn row(revision: u64) -> StateRecord {
     let (main, key) = (Revision(revision), format!("key-{revision}"));
     let at = RowRevision { main, sub: 0 };
-    Record::Row(Row::put(at, key.as_bytes(), &[7; 10_000], main, 1, LeaseId(0)))
+    StateRecord::Row(Row::put(at, key.as_bytes(), &[7; 10_000], main, 1, LeaseId(0)))
 }
 
 /// Writes records until the staging fails or `most` were written.
-fn fill(staging: &mut SledStaging, most: u64) -> Result<(), StorageError> {
+fn fill(staging: &mut SledStagingArea, most: u64) -> Result<(), StorageError> {
     for revision in 1..=most {
         staging.write(&[row(revision)])?;
     }
@@ -75,14 +77,14 @@ fn small_disk(name: &str) -> Option<PathBuf> {
 }
 
 /// The state store of a member's data directory.
-fn state(at: &Path) -> SledState {
+fn state(at: &Path) -> SledStore {
     let mut wait = |_: &str| ControlFlow::Break(());
     let options = Options { segment_bytes: 64 << 10, ..Options::default() };
     let mut directory = DataDir::open(at, "one", options, &mut wait).unwrap();
     if directory.identity().cluster_id.is_none() {
         directory.join(ClusterId(7), None).unwrap();
     }
-    directory.into_parts().unwrap().state
+    OpenedData::of(directory).unwrap().state
 }
 
 /// Other files take all but so many bytes.
@@ -115,7 +117,7 @@ fn a_checkpoint_is_not_begun_without_room_and_nobody_takes_the_room_of_one_that_
     }
     let mut revisions = Vec::new();
     let mut take = |record| match record {
-        Record::Row(row) => revisions.push(row.revision().main.0),
+        StateRecord::Row(row) => revisions.push(row.revision().main.0),
         record => panic!("{record:?}"),
     };
     state.restore(&mut take).unwrap();
@@ -158,7 +160,7 @@ fn a_staging_that_fills_the_disk_fails_as_such_leaves_nothing_and_the_next_one_d
     let mut staging = state.stage().unwrap();
     fill(&mut staging, 400).unwrap();
     let took = before - free_bytes(&at).unwrap();
-    assert!(took <= SledStaging::disk_bytes_max(400 * 10_100), "it took {took} bytes");
+    assert!(took <= SledStagingArea::disk_bytes_max(400 * 10_100), "it took {took} bytes");
 }
 
 const REFUSED: &str = "kuberaft_raft_snapshots_refused_total";

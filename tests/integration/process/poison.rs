@@ -7,8 +7,9 @@ use std::path::Path;
 
 use kuberaft_client::types::{IoId, LogIndex, LogTime};
 use kuberaft_core::raft::{AppendEntries, Entry, Payload};
+use kuberaft_replica::storage::DataDir;
+use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::wal::Options;
-use kuberaft_replica::storage::{DataDir, Opened};
 
 use crate::harness::{Cluster, fail, succeed};
 
@@ -16,7 +17,7 @@ use crate::harness::{Cluster, fail, succeed};
 /// index.
 fn poison(data: &Path, name: &str) -> LogIndex {
     let directory = DataDir::open(data, name, Options::default(), &mut |_| ControlFlow::Break(())).unwrap();
-    let Opened { mut wal, recovered, .. } = directory.into_parts().unwrap();
+    let OpenedData { mut wal, recovered, .. } = OpenedData::of(directory).unwrap();
     let index = recovered.last.index.next();
     let command = Payload::Command(bytes::Bytes::from_static(b"\xff from nowhere"));
     let time = LogTime(recovered.time.0 + 1);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kuberaft_core::kv::internal::WallTime;
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{LogIndex, Revision};
 
 use super::entry_id::EntryId;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, LogIndex, Revision};
 
 use super::catalog::{Base, Item};

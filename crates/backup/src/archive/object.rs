@@ -18,7 +18,7 @@
 use bytes::Bytes;
 use kuberaft_core::kv::internal::{ClockPeriod, WallTime};
 use kuberaft_core::raft::NUMBER_MAX;
-use kuberaft_replica::replica::archive::{ArchiveError, ArchivePage};
+use kuberaft_replica::parts::archive::{ArchiveError, ArchivePage};
 use kuberaft_types::types::{ClusterId, LogIndex, Revision};
 
 use super::entry_id::EntryId;

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::LocalBoxStream;
 use kuberaft_core::kv::internal::WallTime;
-use kuberaft_replica::replica::archive::{ArchivePage, Replay, ReplayGoal};
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::archive::{ArchivePage, Replay, ReplayGoal};
+use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, LogIndex};
 
 /// The cause of a failure, for a message.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, FuturesOrdered};
 use futures_util::{FutureExt, StreamExt};
-use kuberaft_replica::replica::archive::{ArchiveError, ArchivePage};
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::archive::{ArchiveError, ArchivePage};
+use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, LogIndex};
 
 use super::catalog::{Catalog, Item, ItemState, Soundness};

@@ -7,7 +7,7 @@ use crc32c::crc32c_append;
 use kuberaft_core::kv::access::{Access, Role, User};
 use kuberaft_core::kv::internal::{OwnerRecord, StateRecord, StateView, empty_rows, whole_records};
 use kuberaft_core::kv::{LeaseRecord, Row, View};
-use kuberaft_replica::replica::snapshot::file::Save;
+use kuberaft_replica::parts::snapshot::file::Save;
 use kuberaft_types::types::Revision;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};

@@ -11,9 +11,9 @@ use kuberaft_core::kv::follow::seeded;
 use kuberaft_core::kv::internal::{AccessRecord, StateMachine, StateRecord, with_etcd_remains};
 use kuberaft_core::kv::{LeaseRecord, Row, Store, View};
 use kuberaft_core::raft::{Configuration, FEATURE_LEVEL, Snapshot};
-use kuberaft_replica::replica::snapshot::Cut;
-use kuberaft_replica::replica::snapshot::file::{About, FileError, Save};
-use kuberaft_replica::storage::state::internal::Scratch;
+use kuberaft_replica::parts::snapshot::Cut;
+use kuberaft_replica::parts::snapshot::file::{About, FileError, Save};
+use kuberaft_replica::storage::state::Scratch;
 use kuberaft_types::types::{
     ClusterId, FeatureLevel, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session,
     Term,

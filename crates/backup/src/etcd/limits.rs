@@ -2,7 +2,7 @@
 
 use kuberaft_core::kv::internal::{StateMachine, StateRecord, StateView};
 use kuberaft_core::kv::{Row, RowChange, Store, View};
-use kuberaft_replica::replica::snapshot::CHUNK_BYTES_MAX;
+use kuberaft_replica::parts::snapshot::CHUNK_BYTES_MAX;
 use kuberaft_types::internal::shown_key;
 
 /// Bytes of key and value together. A row of this size fits into one chunk of a snapshot, as it must to reach a new member.

@@ -6,7 +6,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kuberaft_replica::replica::snapshot::file::FileError;
+use kuberaft_replica::parts::snapshot::file::FileError;
 
 use super::bolt::Bolt;
 use super::schema;

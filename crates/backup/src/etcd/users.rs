@@ -2,7 +2,7 @@
 
 use kuberaft_core::kv::Keys;
 use kuberaft_core::kv::access::{Access, Declaration, DeclaredUser, Permission, Rights};
-use kuberaft_replica::replica::snapshot::file::FileError;
+use kuberaft_replica::parts::snapshot::file::FileError;
 use prost::Message;
 
 use super::bolt::Bolt;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use kuberaft_core::membership::WasRemoved;
-use kuberaft_replica::replica::snapshot::file::FileError;
+use kuberaft_replica::parts::snapshot::file::FileError;
 use kuberaft_replica::storage::StorageError;
 
 /// Why nothing was restored.

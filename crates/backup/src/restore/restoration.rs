@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kuberaft_replica::storage::Lock;
-use kuberaft_replica::storage::internal::{Invocation, Marker};
+use kuberaft_replica::storage::{Invocation, Lock, Marker};
 use kuberaft_types::types::ClusterId;
 
 use super::ownership::Ownership;

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use kuberaft_core::kv::internal::{OldFences, StateRecord, StateView, whole_records};
 use kuberaft_core::membership::Refounding;
-use kuberaft_replica::replica::recovery::Survivor;
-use kuberaft_replica::storage::internal::{NewState, StagingArea};
+use kuberaft_replica::parts::recovery::Survivor;
+use kuberaft_replica::storage::state::StagingArea;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{AuditRecord, Cause, Lock, NewData, Place, Remake};
 use kuberaft_types::types::ClusterId;

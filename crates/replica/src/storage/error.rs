@@ -5,10 +5,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use kuberaft_core::internal::DiskFault;
+use kuberaft_types::types::{GroupId, LogIndex};
 use rustix::process::{getegid, geteuid};
 
 use super::data_dir::Place;
-use crate::types::{GroupId, LogIndex};
 
 /// Stored data that is not what was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,7 +177,6 @@ impl StorageError {
     }
 
     /// Damage to a file or directory as a whole.
-    #[doc(hidden)]
     pub fn damaged(path: &Path, what: impl Into<String>) -> Self {
         Self::Damaged(Damage { path: path.to_owned(), offset: None, index: None, what: what.into() })
     }
@@ -192,7 +191,6 @@ impl StorageError {
     }
 
     /// For `map_err` on a system call. What a healthy disk refuses, too, is told as [`StorageError::Unusable`].
-    #[doc(hidden)]
     pub fn disk(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| {
@@ -208,6 +206,13 @@ impl StorageError {
             };
             Self::Unusable { operation, path, source, hint }
         }
+    }
+
+    /// Returns an error of the disk as the supervisor takes it.
+    #[must_use]
+    pub fn disk_fault(&self) -> Option<DiskFault> {
+        let StorageError::Disk { operation, path, source } = self else { return None };
+        Some(DiskFault { operation, path: path.clone(), what: source.to_string() })
     }
 }
 
@@ -226,20 +231,13 @@ fn whose(path: &Path) -> String {
     )
 }
 
-impl From<crate::kv::internal::ValueError> for StorageError {
-    fn from(error: crate::kv::internal::ValueError) -> Self {
-        if error.fault == crate::kv::internal::ValueFault::Disk {
+impl From<kuberaft_core::kv::internal::ValueError> for StorageError {
+    fn from(error: kuberaft_core::kv::internal::ValueError) -> Self {
+        if error.fault == kuberaft_core::kv::internal::ValueFault::Disk {
             return Self::Disk { operation: "read", path: error.path, source: io::Error::other(error.what) };
         }
         Self::damaged(&error.path, error.what)
     }
-}
-
-/// Returns an error of the disk as the supervisor takes it.
-#[must_use]
-pub fn disk_fault(error: &StorageError) -> Option<DiskFault> {
-    let StorageError::Disk { operation, path, source } = error else { return None };
-    Some(DiskFault { operation, path: path.clone(), what: source.to_string() })
 }
 
 #[cfg(test)]

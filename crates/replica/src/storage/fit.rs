@@ -48,8 +48,9 @@ pub fn check_fit(path: &Path, log: &RecoveredLog, state: &Checkpoint) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{LogIndex, LogPosition, Term};
+
     use super::*;
-    use crate::types::{LogIndex, LogPosition, Term};
 
     fn position(index: u64, term: u64) -> LogPosition {
         LogPosition { index: LogIndex(index), term: Term(term) }

@@ -2,9 +2,10 @@
 //!
 //! The log is only read. sled writes whenever it opens, so it is opened on a copy.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use kuberaft_core::kv::internal::StateRecord;
 
 use super::data_dir::{AuditRecord, Identity, exists, read_audit, read_identity};
 use super::files::OsFiles;
@@ -12,7 +13,6 @@ use super::lock::Lock;
 use super::state::{Checkpoint, CheckpointStore, Database, SledStore, generation_path, generations};
 use super::wal::{Inspected, LogRecord, Owner, inspect};
 use super::{StorageError, legacy};
-use crate::kv::internal::StateRecord;
 
 /// What a data directory holds.
 #[derive(Debug)]

@@ -22,7 +22,6 @@ mod error;
 pub mod files;
 mod fit;
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub mod fuzzing;
 pub mod inspect;
 pub(crate) mod legacy;
@@ -33,10 +32,7 @@ pub mod state;
 mod sync_file_range;
 pub mod wal;
 
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::{Opened, Staging, StateStore};
 pub use ballast::Ballast;
-pub(crate) use data_dir::OpenedData;
 pub use data_dir::{
     AuditRecord, BootstrapIntent, Cause, DataDir, Identity, NewData, Place, Remake, Tombstone, claim_empty,
     is_empty, kept_aside, refuse_foreign, set_aside,
@@ -45,20 +41,12 @@ pub use error::{Damage, PlaceMismatch, StorageError};
 pub use fit::{Fit, check_fit};
 pub use lock::Lock;
 pub use state::Checkpoint;
-pub(crate) use state::{CheckpointStore, StagingArea};
 
-/// For the other crates of the workspace. Not part of the API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::data_dir::foreign::BOLT_MAGIC;
-    pub use super::data_dir::internal::{NewState, OpenedData};
-    pub use super::data_dir::log_place::{find_log, place_log, refuse_lost_data};
-    pub use super::data_dir::member_mark::mark_as_member;
-    pub use super::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
-    pub use super::error::disk_fault;
-    pub use super::pace::pause_after;
-    pub use super::state::internal::{CheckpointStore, StagingArea};
-    pub use super::wal::salvage::salvage_log;
-    pub use super::wal::scrub::{SegmentCheck, segment_checks};
-    pub use super::wal::segment::closed_segment_bytes;
-}
+pub use crate::storage::data_dir::foreign::BOLT_MAGIC;
+pub use crate::storage::data_dir::log_place::{find_log, refuse_lost_data};
+pub use crate::storage::data_dir::member_mark::mark_as_member;
+pub use crate::storage::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
+pub use crate::storage::pace::pause_after;
+pub use crate::storage::wal::salvage::salvage_log;
+pub use crate::storage::wal::scrub::SegmentCheck;
+pub use crate::storage::wal::segment::closed_segment_bytes;

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use kuberaft_core::plant::Planted;
 use kuberaft_core::raft::{self, AppendEntries, Entry, HardState, Payload};
-use kuberaft_replica::replica::recovery::{RecoveredReplica, StoredReplica, recover};
+use kuberaft_replica::parts::recovery::{RecoveredReplica, StoredReplica, recover};
+use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::files::OsFiles;
-use kuberaft_replica::storage::internal::{CheckpointStore, OpenedData};
-use kuberaft_replica::storage::state::internal::SledStore;
+use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
 use kuberaft_replica::storage::wal;
 use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition, LogTime};
 

@@ -9,10 +9,9 @@ use kuberaft_client::metrics::{IntGauge, Metrics};
 use kuberaft_core::internal::StageTimer;
 use kuberaft_core::kv::internal::StoredBytes;
 use kuberaft_core::raft::Event;
-use kuberaft_replica::replica::Checkpointer;
-use kuberaft_replica::replica::internal::{BatchChanges, CheckpointWork};
+use kuberaft_replica::parts::{BatchChanges, Checkpointer};
 use kuberaft_replica::storage::files::Files;
-use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::types::Instant;
 
 use super::clock::now;

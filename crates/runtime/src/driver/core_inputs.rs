@@ -7,10 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kuberaft_core::raft::Configuration;
 use kuberaft_core::raft::internal::{Advice, Input};
-use kuberaft_replica::replica::internal::{
-    Circumstances, DiskRoom, LogExtent, inform, request_upkeep, set_circumstances,
-};
-use kuberaft_replica::replica::turn::Dispatcher;
+use kuberaft_replica::parts::turn::Dispatcher;
+use kuberaft_replica::parts::{Circumstances, DiskRoom, LogExtent};
 use kuberaft_types::types::{LogIndex, NodeId};
 
 use super::clock;
@@ -95,15 +93,15 @@ impl CoreInputs {
             let circumstances = waiting.circumstances.clone();
             std::mem::replace(&mut *waiting, WaitingInputs { circumstances, ..WaitingInputs::default() })
         };
-        set_circumstances(dispatcher, clock::now(), taken.circumstances);
+        dispatcher.set_circumstances(clock::now(), taken.circumstances);
         for peer in taken.refused {
-            inform(dispatcher, clock::now(), Input::Refused(peer));
+            dispatcher.inform(clock::now(), Input::Refused(peer));
         }
         for peer in taken.receiving {
-            inform(dispatcher, clock::now(), Input::Receiving(peer));
+            dispatcher.inform(clock::now(), Input::Receiving(peer));
         }
         if taken.is_upkeep_due {
-            request_upkeep(dispatcher);
+            dispatcher.request_upkeep();
         }
     }
 }

@@ -16,8 +16,7 @@ use kuberaft_client::metrics::MutexMeter;
 use kuberaft_core::raft;
 use kuberaft_core::raft::internal::Input;
 use kuberaft_core::raft::{HaltReason, PeerStatus, RoleName};
-use kuberaft_replica::replica::internal::inform;
-use kuberaft_replica::replica::turn::{ApplyJob, Dispatcher, End, Task};
+use kuberaft_replica::parts::turn::{ApplyJob, Dispatcher, End, Task};
 use kuberaft_types::types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
 use tokio::sync::Notify;
 
@@ -316,7 +315,7 @@ impl CoreTurns {
         self.queues.inputs.deliver(&mut self.dispatcher);
         let (now, time) = clock::both();
         // Before each turn, because that clock can be set.
-        inform(&mut self.dispatcher, now, Input::WallClock(time));
+        self.dispatcher.inform(now, Input::WallClock(time));
         self.dispatcher.on_delivered(self.deliveries.count.swap(0, Ordering::Acquire));
         self.dispatcher.take(
             clock::now,

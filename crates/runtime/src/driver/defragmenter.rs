@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::internal::Relocation;
-use kuberaft_replica::replica::Apply;
+use kuberaft_replica::parts::Apply;
 use kuberaft_types::types::Revision;
 
 use crate::resident::resident_bytes;

@@ -16,10 +16,10 @@ pub use kuberaft_core::raft::{
     AdminRefusal, Change, Configuration, Entry, Member, NewMember, Observation, Payload, PeerStatus, Refusal,
     RefusalReason, RoleName, WriteOutcome,
 };
-use kuberaft_replica::replica::SharedStore;
-pub use kuberaft_replica::replica::snapshot::file::Save;
-pub use kuberaft_replica::replica::turn::WriteSource;
-pub use kuberaft_replica::replica::{LogPage, StoreGuard, StoreSummary};
+use kuberaft_replica::parts::SharedStore;
+pub use kuberaft_replica::parts::snapshot::file::Save;
+pub use kuberaft_replica::parts::turn::WriteSource;
+pub use kuberaft_replica::parts::{LogPage, StoreGuard, StoreSummary};
 use kuberaft_types::types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Revision, Term};
 use tokio::sync::{oneshot, watch};
 
@@ -231,7 +231,7 @@ impl Handle {
     pub(crate) async fn cut(
         &self,
         timeout: Duration,
-    ) -> Result<kuberaft_replica::replica::snapshot::Cut, Refusal> {
+    ) -> Result<kuberaft_replica::parts::snapshot::Cut, Refusal> {
         let (reply, answer) = oneshot::channel();
         self.ask(Request::Cut { reply })?;
         await_answer(answer, timeout).await

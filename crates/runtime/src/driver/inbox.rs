@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_channel::Sender;
 use kuberaft_core::raft::{Event, Message};
-use kuberaft_replica::replica::snapshot;
-use kuberaft_replica::replica::snapshot::Receive;
+use kuberaft_replica::parts::snapshot;
+use kuberaft_replica::parts::snapshot::Receive;
 use kuberaft_types::types::{NodeId, ProposalId};
 
 use super::core_thread::CoreSender;
@@ -131,7 +131,7 @@ mod tests {
     use bytes::Bytes;
     use crossbeam_channel::bounded;
     use kuberaft_core::raft::Signal;
-    use kuberaft_replica::replica::snapshot::{Chunk, Header, SnapshotRefused};
+    use kuberaft_replica::parts::snapshot::{Chunk, Header, SnapshotRefused};
 
     use super::*;
     use crate::driver::core_thread::SharedCore;

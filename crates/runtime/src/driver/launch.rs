@@ -7,13 +7,11 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::Stage;
 use kuberaft_core::kv::internal::stored_bytes;
-use kuberaft_replica::replica::internal::{ReplicaParts, StartSettings, segment_bytes, start_replica};
-use kuberaft_replica::replica::recovery::RecoveredReplica;
-use kuberaft_replica::replica::turn::{Credits, LaneLimits};
-use kuberaft_replica::replica::{Apply, ReplicaLog, SharedStore};
+use kuberaft_replica::parts::recovery::RecoveredReplica;
+use kuberaft_replica::parts::turn::{Credits, LaneLimits};
+use kuberaft_replica::parts::{Apply, ReplicaLog, ReplicaParts, SharedStore, StartSettings, start_replica};
 use kuberaft_replica::storage::files::{Files, OsFiles};
-use kuberaft_replica::storage::internal::CheckpointStore;
-use kuberaft_replica::storage::state::internal::SledStore;
+use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
 use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::sync::watch;
 
@@ -114,7 +112,7 @@ fn space_watch<F: Files, S: CheckpointStore>(
 ) -> FreeSpaceWatch {
     let claimants = Claimants {
         log_directory: log.wal().directory().to_owned(),
-        segment_bytes: segment_bytes(log),
+        segment_bytes: log.segment_bytes(),
         checkpoints: Arc::clone(&links.checkpoints),
         ration: Arc::clone(&links.ration),
     };

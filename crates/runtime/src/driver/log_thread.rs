@@ -10,10 +10,9 @@ use crossbeam_channel::Sender;
 use kuberaft_client::metrics::IntGauge;
 use kuberaft_core::internal::{Ration, StageTimer};
 use kuberaft_core::raft::Event;
-use kuberaft_replica::replica::internal::{DiskVerdict, log_extent, note_log_failure};
-use kuberaft_replica::replica::{LogOutput, ReplicaLog};
+use kuberaft_replica::parts::{DiskVerdict, LogOutput, ReplicaLog};
 use kuberaft_replica::storage::files::Files;
-use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_replica::storage::state::CheckpointStore;
 
 use super::Send;
 use super::checkpoint::SizeGauge;
@@ -130,7 +129,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         for read in reads.into_iter().filter(|read| !read.reply.is_closed()) {
             timer.time(|| show_page(&mut log, read), |()| false);
         }
-        let found = log_extent(&log);
+        let found = log.extent();
         if extent.replace(found) != Some(found) {
             core.set_log_extent(found);
         }
@@ -154,7 +153,7 @@ fn show_page<F: Files, S: CheckpointStore>(log: &mut ReplicaLog<F, S>, read: Log
         Ok(page) => drop(read.reply.send(Ok(page))),
         Err(error) => {
             tracing::warn!(%error, "cannot read log entries for display");
-            note_log_failure(log, &error);
+            log.note_failure(&error);
         }
     }
 }

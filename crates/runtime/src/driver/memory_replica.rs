@@ -14,8 +14,8 @@ use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv::internal::StateMachine;
 use kuberaft_core::kv::{Store, Submission};
 use kuberaft_core::raft::Snapshot;
-use kuberaft_replica::replica::SharedStore;
-use kuberaft_replica::replica::snapshot::Cut;
+use kuberaft_replica::parts::SharedStore;
+use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_types::types::{ClusterId, LogIndex, LogTime, NodeId, Revision, Session, Term};
 use tokio::sync::{Notify, oneshot, watch};
 

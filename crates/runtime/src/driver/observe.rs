@@ -8,9 +8,8 @@ use std::time::Duration;
 use kuberaft_client::metrics::{IntGauge, Metrics, MutexMeter};
 use kuberaft_core::raft::internal::{rejects_growth, succession};
 use kuberaft_core::raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
-use kuberaft_replica::replica::Core;
-use kuberaft_replica::replica::internal::checkpointed;
-use kuberaft_replica::replica::turn::WriteStages;
+use kuberaft_replica::parts::Core;
+use kuberaft_replica::parts::turn::WriteStages;
 use kuberaft_types::types::{Instant, LogIndex, NodeId};
 
 use super::events::Events;
@@ -148,7 +147,7 @@ impl Observer {
             self.show_role(status, silence);
             let differing = core.raft().differing_members();
             self.report.state_differs.store(differing > 0, Ordering::Relaxed);
-            self.report.checkpointed.store(checkpointed(core).0, Ordering::Relaxed);
+            self.report.checkpointed.store(core.checkpointed().0, Ordering::Relaxed);
             self.metrics.raft_differing_members.set(i64::try_from(differing).unwrap_or(i64::MAX));
             self.show_peers(now, core, status);
         }

@@ -8,12 +8,10 @@ use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::{DiskFault, RepairKind, StageTimer};
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::internal::{GIVE_UP_DISK_AFTER, ValueCache, ValueError};
-use kuberaft_replica::replica::internal::{note_log_failure, tend_log};
-use kuberaft_replica::replica::{ReplicaLog, SharedStore};
-use kuberaft_replica::storage::StorageError;
+use kuberaft_replica::parts::{ReplicaLog, SharedStore};
 use kuberaft_replica::storage::files::Files;
-use kuberaft_replica::storage::internal::{CheckpointStore, SegmentCheck, disk_fault, segment_checks};
-use kuberaft_replica::storage::state::internal::{SledStore, with_sled};
+use kuberaft_replica::storage::state::{CheckpointStore, SledStore, with_sled};
+use kuberaft_replica::storage::{SegmentCheck, StorageError};
 use tokio::sync::Notify;
 
 use super::clock;
@@ -81,7 +79,7 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
     /// its queue is full, and the log goes on.
     pub(super) fn outlast(&self, failure: &ReplicaFailure, timer: &StageTimer) {
         let ReplicaFailure::Storage(error) = failure else { return };
-        let Some(fault) = disk_fault(error).filter(|_| self.cache.repairs.is_enabled()) else { return };
+        let Some(fault) = error.disk_fault().filter(|_| self.cache.repairs.is_enabled()) else { return };
         tracing::error!("checkpoints have stopped: {error}");
         locked(&self.damage).failed_state = Some(fault);
         self.attention.notify_one();
@@ -91,10 +89,10 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
     /// The log's share of a round, on its own thread.
     pub(super) fn tend_log(&self, log: &mut ReplicaLog<F, S>, core: &CoreInputs) -> Result<(), StorageError> {
         for failure in std::mem::take(&mut *locked(&self.log_failures)) {
-            note_log_failure(log, &failure);
+            log.note_failure(&failure);
         }
-        let condition = tend_log(log)?;
-        *locked(&self.segments) = segment_checks(log.wal()).into();
+        let condition = log.tend()?;
+        *locked(&self.segments) = log.wal().segment_checks().into();
         self.metrics.storage_damaged_segments.set(i64::try_from(condition.damaged).unwrap_or(i64::MAX));
         locked(&self.damage).in_log = condition.damaged > 0;
         if condition.damaged + condition.dropped > 0 {

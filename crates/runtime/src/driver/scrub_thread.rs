@@ -10,10 +10,9 @@ use kuberaft_core::kv::internal::{
     GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ValueError, ValueFault, scrub_rows,
 };
 use kuberaft_replica::storage::StorageError;
-use kuberaft_replica::storage::data_dir::internal::ScrubPlace;
+use kuberaft_replica::storage::data_dir::ScrubPlace;
 use kuberaft_replica::storage::files::Files;
-use kuberaft_replica::storage::internal::CheckpointStore;
-use kuberaft_replica::storage::state::internal::{SledPart, scrub_sled, with_sled};
+use kuberaft_replica::storage::state::{CheckpointStore, SledPart, scrub_sled, with_sled};
 use kuberaft_replica::storage::wal::Pacer;
 use kuberaft_types::types::LogIndex;
 

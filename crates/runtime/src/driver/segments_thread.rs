@@ -5,10 +5,9 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Select};
 use kuberaft_client::metrics::IntGauge;
-use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::files::Files;
-use kuberaft_replica::storage::internal::pause_after;
 use kuberaft_replica::storage::wal::{Preparation, SegmentRemoval};
+use kuberaft_replica::storage::{StorageError, pause_after};
 
 use super::messages::SegmentJob;
 use super::shutdown::ReplicaFailure;

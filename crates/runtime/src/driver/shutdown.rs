@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
-use kuberaft_replica::replica::Unappliable;
+use kuberaft_replica::parts::Unappliable;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_types::types::LogIndex;
 use tokio::sync::mpsc;

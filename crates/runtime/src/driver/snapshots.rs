@@ -6,10 +6,9 @@ use std::time::Duration;
 use crossbeam_channel::Sender;
 use kuberaft_client::metrics::Metrics;
 use kuberaft_core::internal::{Ration, SnapshotIntake};
-use kuberaft_replica::replica::internal::{intake, set_gate, set_replaced_bytes};
-use kuberaft_replica::replica::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
+use kuberaft_replica::parts::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
 use kuberaft_replica::storage::StorageError;
-use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::types::{NodeId, StagedId};
 use tokio::sync::Notify;
@@ -68,7 +67,7 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
         // Locked: something of it comes right now.
         if let Ok(mut receiving) = self.receiving.try_lock() {
             receiving.expire(now());
-            *locked(&self.intake) = intake(&receiving);
+            *locked(&self.intake) = receiving.intake();
         }
     }
 
@@ -78,9 +77,9 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
         work: impl FnOnce(&mut Receiving<S::Staging>) -> Result<T, SnapshotRefused>,
     ) -> Result<T, SnapshotRefused> {
         let mut receiving = locked(&self.receiving);
-        set_gate(&mut receiving, locked(&self.ration).gate);
+        receiving.set_gate(locked(&self.ration).gate);
         let result = work(&mut receiving);
-        *locked(&self.intake) = intake(&receiving);
+        *locked(&self.intake) = receiving.intake();
         result.map_err(|refused| self.refused(refused))
     }
 
@@ -118,7 +117,7 @@ impl<S: CheckpointStore> Receive for SnapshotInbox<S> {
             .filter(|state| !state.is_stand_in())
             .map(|state| state.size_bytes().unwrap_or(0));
         self.receive(|receiving| {
-            set_replaced_bytes(receiving, replaced_bytes);
+            receiving.set_replaced_bytes(replaced_bytes);
             receiving.offer(now(), term, free_bytes, from, header, stage)
         })
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kuberaft_replica::replica::archive::StateStamp;
+use kuberaft_replica::parts::archive::StateStamp;
 use kuberaft_types::types::LogIndex;
 
 /// Seconds with writes that are remembered. An archiver that is further behind gets no times for its entries.

@@ -8,8 +8,8 @@ use kuberaft_core::internal::{
 };
 use kuberaft_core::kv::internal::{Repairs, stored_bytes, verify_values};
 use kuberaft_core::raft::internal::{Advice, Succession};
-use kuberaft_replica::replica::internal::expected_disk_bytes;
-use kuberaft_replica::storage::state::internal::SledStagingArea;
+use kuberaft_replica::parts::expected_disk_bytes;
+use kuberaft_replica::storage::state::SledStagingArea;
 use tokio::sync::Notify;
 
 use super::checkpoint::CheckpointReport;

@@ -9,8 +9,8 @@ use kuberaft_core::raft::{
     ApplyInput, Configuration, Entry, Event, HaltReason, HardState, LogInput, Member, Message, Payload, Raft,
     Settings,
 };
-use kuberaft_replica::replica::snapshot::Chunk;
-use kuberaft_replica::replica::{Core, CoreOutput, snapshot};
+use kuberaft_replica::parts::snapshot::Chunk;
+use kuberaft_replica::parts::{Core, CoreOutput, snapshot};
 use kuberaft_types::fuzz_input::Input;
 use kuberaft_types::types::{
     ClusterId, Instant, LogIndex, LogPosition, LogTime, NodeId, Session, StateDigest, Term,

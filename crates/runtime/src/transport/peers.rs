@@ -9,7 +9,7 @@ use kuberaft_client::metrics::{IntCounter, Metrics};
 use kuberaft_core::internal::Bulletin;
 use kuberaft_core::membership::Local;
 use kuberaft_core::raft::Message;
-use kuberaft_replica::replica::snapshot::Cut;
+use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_types::types;
 use kuberaft_types::types::{ClusterId, NodeId, ProposalId};
 use tokio::sync::{Notify, watch};

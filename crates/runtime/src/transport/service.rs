@@ -10,7 +10,7 @@ use kuberaft_core::membership::{
     HelloAnswer, Intent, Local, Standing,
 };
 use kuberaft_core::raft::{Configuration, MEMBERS_MAX, Message};
-use kuberaft_replica::replica::snapshot::Receive;
+use kuberaft_replica::parts::snapshot::Receive;
 use kuberaft_types::types::{ClusterId, FeatureLevel, Instant, Name, NodeId};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tonic::{Request, Response, Status, Streaming};

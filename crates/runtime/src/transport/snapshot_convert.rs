@@ -1,7 +1,7 @@
 //! What is said of snapshots, to and from the wire, checked as all that comes in is.
 
 use kuberaft_core::raft::{Configuration, Snapshot};
-use kuberaft_replica::replica::snapshot::{CHUNK_BYTES_MAX, Chunk, Header, SNAPSHOT_BYTES_MAX};
+use kuberaft_replica::parts::snapshot::{CHUNK_BYTES_MAX, Chunk, Header, SNAPSHOT_BYTES_MAX};
 use kuberaft_types::types::{LogIndex, LogTime, Revision, Session, Term};
 
 use super::convert::{Malformed, check_size, number, position};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use kuberaft_replica::replica::snapshot::{Cut, Header, Sending, SnapshotOutcome};
+use kuberaft_replica::parts::snapshot::{Cut, Header, Sending, SnapshotOutcome};
 use kuberaft_types::types::Term;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use kuberaft_replica::replica::admission;
-use kuberaft_replica::replica::snapshot::SnapshotRefused;
+use kuberaft_replica::parts::admission;
+use kuberaft_replica::parts::snapshot::SnapshotRefused;
 use kuberaft_types::types::NodeId;
 use tokio::task::spawn_blocking;
 use tonic::{Code, Status, Streaming};

@@ -1,7 +1,7 @@
 //! How much the members hold in memory.
 
 use clap::ValueEnum;
-use kuberaft_replica::replica::RetentionSettings;
+use kuberaft_replica::parts::RetentionSettings;
 
 use super::error::{SettingError, SettingProblem};
 use super::limits::refuse_zero;

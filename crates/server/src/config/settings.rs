@@ -9,9 +9,8 @@ use kuberaft_core::raft;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
 use kuberaft_node::logging::FilterSettings;
 use kuberaft_node::service::ServiceSettings;
-use kuberaft_replica::replica::RetentionSettings;
-use kuberaft_replica::replica::internal::TRAILING_BYTES;
-use kuberaft_replica::replica::turn::LaneLimits;
+use kuberaft_replica::parts::turn::LaneLimits;
+use kuberaft_replica::parts::{RetentionSettings, TRAILING_BYTES};
 use kuberaft_runtime::driver::DriverSettings;
 use kuberaft_types::types::{Address, Name};
 

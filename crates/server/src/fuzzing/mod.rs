@@ -7,7 +7,7 @@
 
 use kuberaft_core::{kv, membership};
 use kuberaft_node::{api, credentials};
-use kuberaft_replica::{replica, storage};
+use kuberaft_replica::{parts, storage};
 use kuberaft_runtime::transport;
 
 use crate::{config, declared, k8s};
@@ -36,8 +36,8 @@ const TARGETS: &[FuzzTarget] = &[
     FuzzTarget { name: "blocks", run: storage::fuzzing::blocks, samples: storage::fuzzing::block_samples },
     FuzzTarget {
         name: "backup",
-        run: replica::snapshot::fuzzing::backup,
-        samples: replica::snapshot::fuzzing::samples,
+        run: parts::snapshot::fuzzing::backup,
+        samples: parts::snapshot::fuzzing::samples,
     },
     FuzzTarget { name: "commands", run: kv::fuzzing::commands, samples: kv::fuzzing::samples },
     FuzzTarget {

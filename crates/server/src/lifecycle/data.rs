@@ -6,9 +6,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use kuberaft_replica::storage::internal::{mark_as_member, place_log};
 use kuberaft_replica::storage::wal::Options;
-use kuberaft_replica::storage::{Ballast, DataDir, StorageError, kept_aside, space};
+use kuberaft_replica::storage::{Ballast, DataDir, StorageError, kept_aside, mark_as_member, space};
 use kuberaft_runtime::driver::FreeBytes;
 use kuberaft_types::internal::Backoff;
 use tokio::sync::oneshot;
@@ -55,7 +54,7 @@ impl Listening {
             if let Some(place) = place {
                 data.settle_in(&place)?;
             }
-            place_log(&mut data, wal_dir.as_deref())?;
+            data.place_log(wal_dir.as_deref())?;
             if marks_member {
                 mark_as_member(&root)?;
             }

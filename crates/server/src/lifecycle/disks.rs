@@ -1,6 +1,6 @@
 //! Whether this node's volume fits its quota.
 
-use kuberaft_replica::replica::internal::{TwoQuotas, quota_of_volume, volume_bytes};
+use kuberaft_replica::parts::{TwoQuotas, quota_of_volume, volume_bytes};
 
 use super::memory;
 use crate::config::NodeSettings;

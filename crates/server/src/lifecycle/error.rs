@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use kuberaft_client::tls::TlsError;
 use kuberaft_core::membership::InitialClusterError;
-use kuberaft_replica::replica::Unappliable;
-use kuberaft_replica::replica::recovery::Outdated;
+use kuberaft_replica::parts::Unappliable;
+use kuberaft_replica::parts::recovery::Outdated;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_runtime::driver::ReplicaFailure;
 use kuberaft_runtime::supervision;

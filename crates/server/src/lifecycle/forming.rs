@@ -8,7 +8,7 @@ use std::path::Path;
 
 use kuberaft_core::membership::{InitialCluster, Permission};
 use kuberaft_replica::storage::StorageError;
-use kuberaft_replica::storage::data_dir::internal::{FormationInbox, earlier_data, quoted};
+use kuberaft_replica::storage::data_dir::{FormationInbox, earlier_data, quoted};
 use kuberaft_runtime::transport::{Surroundings, SurroundingsFuture};
 use kuberaft_types::types::Address;
 

@@ -11,15 +11,14 @@ use kuberaft_core::membership::{
 };
 use kuberaft_node::api::http::own_reports;
 use kuberaft_node::service::{Administration, JoinRules, Service};
-use kuberaft_replica::replica::RetentionSettings;
-use kuberaft_replica::replica::internal::{heed, set_trailing_bytes};
-use kuberaft_replica::replica::recovery::RecoveredReplica;
-use kuberaft_replica::replica::turn::LaneLimits;
-use kuberaft_replica::storage::data_dir::internal::{
+use kuberaft_replica::parts::RetentionSettings;
+use kuberaft_replica::parts::recovery::RecoveredReplica;
+use kuberaft_replica::parts::turn::LaneLimits;
+use kuberaft_replica::storage::data_dir::{
     record_contacts, recorded_contacts, recorded_notes, recorded_repairs,
 };
 use kuberaft_replica::storage::files::OsFiles;
-use kuberaft_replica::storage::state::internal::SledStore;
+use kuberaft_replica::storage::state::SledStore;
 use kuberaft_runtime::driver::{Configuration, Handle, Inbox, ReplicaHost, RunningReplica, launch_on_disk};
 use kuberaft_runtime::supervision::Spawned;
 use kuberaft_runtime::transport::{
@@ -276,7 +275,7 @@ impl Joining {
         let status = recovered.core.raft().status(driver::now());
         let before_log = kuberaft_core::raft::internal::before_log(recovered.core.raft());
         match self.ask_before_start(formed.cluster_id, status).await {
-            Ok(caution) => heed(&mut recovered.core, caution),
+            Ok(caution) => recovered.core.heed(caution),
             Err(verdict) => {
                 let contacts = self.accept(verdict).await?;
                 drop(recovered);
@@ -410,7 +409,7 @@ impl Joining {
         let (apply, log) = (&mut recovered.apply, &mut recovered.log);
         log.retain(config.log_retention_bytes);
         log.hold().archived = recorded_notes(&config.data_dir).archived_entries();
-        set_trailing_bytes(log, config.trailing_bytes);
+        log.set_trailing_bytes(config.trailing_bytes);
         apply.retain(RetentionSettings { quota_bytes: Some(quota_bytes), ..config.retention });
         let limits = config.driver.clone();
         let mut lanes = LaneLimits::default();

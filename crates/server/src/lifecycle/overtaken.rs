@@ -17,7 +17,7 @@ use kuberaft_core::membership::internal::{
 use kuberaft_core::membership::{InitialCluster, Local};
 use kuberaft_core::raft::Status;
 use kuberaft_core::raft::internal::{Caution, Promised};
-use kuberaft_replica::storage::data_dir::internal::{
+use kuberaft_replica::storage::data_dir::{
     displace, fork_path, record_fork, record_successor, recorded_fork, recorded_successor, successor_path,
 };
 use kuberaft_replica::storage::{AuditRecord, Cause, Lock, StorageError};

@@ -4,12 +4,11 @@ use std::io;
 
 use kuberaft_core::plant::Planted;
 use kuberaft_core::raft;
-use kuberaft_replica::replica::internal::recover_on_disk;
-use kuberaft_replica::replica::recovery::{RecoveredReplica, RecoveryError, StoredReplica};
-use kuberaft_replica::storage::data_dir::internal::open_without_state;
+use kuberaft_replica::parts::recover_on_disk;
+use kuberaft_replica::parts::recovery::{RecoveredReplica, RecoveryError, StoredReplica};
+use kuberaft_replica::storage::data_dir::{OpenedData, open_without_state};
 use kuberaft_replica::storage::files::OsFiles;
-use kuberaft_replica::storage::internal::{CheckpointStore, OpenedData};
-use kuberaft_replica::storage::state::internal::SledStore;
+use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
 use kuberaft_replica::storage::wal::TornTail;
 use kuberaft_replica::storage::{DataDir, Lock};
 use kuberaft_runtime::driver;

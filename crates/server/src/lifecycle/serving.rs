@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kuberaft_core::internal::{DiskFault, Ending, ExitWait};
 use kuberaft_core::kv::internal::ApplyHold;
-use kuberaft_replica::storage::data_dir::internal::is_state_error;
+use kuberaft_replica::storage::data_dir::is_state_error;
 use kuberaft_replica::storage::{Lock, StorageError};
 use kuberaft_runtime::driver;
 use kuberaft_runtime::driver::{Handle, ReplicaFailure, RunningReplica, replica_facts};

@@ -1,8 +1,7 @@
 //! The steps that make a recovery safe to interrupt.
 
 use kuberaft_backup::Ownership;
-use kuberaft_replica::storage::StorageError;
-use kuberaft_replica::storage::internal::{Invocation, Marker, abandon_recovery};
+use kuberaft_replica::storage::{Invocation, Marker, StorageError, abandon_recovery};
 use kuberaft_types::types::LogIndex;
 
 use super::{Recovery, RecoveryOutcome};

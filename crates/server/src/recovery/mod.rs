@@ -14,10 +14,9 @@ use kuberaft_backup::{Ownership, RestoreError, Succession, new_cluster_id};
 use kuberaft_client::tls::TlsError;
 use kuberaft_core::membership::{InitialClusterError, Refounding, RefoundingSource, refound};
 use kuberaft_core::raft::{Configuration, Snapshot};
-use kuberaft_replica::replica::Unappliable;
-use kuberaft_replica::replica::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
-use kuberaft_replica::storage::data_dir::internal::open_removed;
-use kuberaft_replica::storage::internal::OpenedData;
+use kuberaft_replica::parts::Unappliable;
+use kuberaft_replica::parts::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
+use kuberaft_replica::storage::data_dir::{OpenedData, open_removed};
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{
     AuditRecord, Cause, DataDir, Identity, Lock, Place, PlaceMismatch, Remake, StorageError,
@@ -327,7 +326,7 @@ mod tests {
 
     use kuberaft_core::kv::CommandError;
     use kuberaft_core::membership::WasRemoved;
-    use kuberaft_replica::replica::snapshot::file::FileError;
+    use kuberaft_replica::parts::snapshot::file::FileError;
     use kuberaft_types::types::{LogPosition, Term};
 
     use super::*;

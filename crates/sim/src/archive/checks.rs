@@ -9,8 +9,8 @@ use kuberaft_backup::{
 use kuberaft_core::kv::internal::WallTime;
 use kuberaft_core::raft::Payload;
 use kuberaft_core::random::Random;
-use kuberaft_replica::replica::archive::ReplayGoal;
-use kuberaft_replica::replica::snapshot::Cut;
+use kuberaft_replica::parts::archive::ReplayGoal;
+use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_types::types::{Instant, Revision};
 
 use super::faults::ArchiveFault;

@@ -6,9 +6,8 @@
 use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, RELEASE_LEVEL, TIME_LEVEL, time_of};
 use kuberaft_core::raft::{ApplyInput, Committed, Entry, Payload};
 use kuberaft_core::random::Random;
-use kuberaft_replica::replica::internal::{BatchApply, BatchOutput};
-use kuberaft_replica::replica::snapshot::{Cut, PendingLoads};
-use kuberaft_replica::replica::{Apply, SharedStore};
+use kuberaft_replica::parts::snapshot::{Cut, PendingLoads};
+use kuberaft_replica::parts::{Apply, BatchOutput, SharedStore};
 use kuberaft_replica::storage::Checkpoint;
 use kuberaft_types::types::{ClusterId, Instant, LogIndex, StateDigest};
 

@@ -12,9 +12,9 @@ use kuberaft_backup::{
     ArchiveSource, ArchiveStore, Backup, FailureCause, LogEnd, MemberPages, MemberRequest,
 };
 use kuberaft_core::raft::FEATURE_LEVEL;
-use kuberaft_replica::replica::archive::{ArchivePage, StateStamp};
-use kuberaft_replica::replica::snapshot::Cut;
-use kuberaft_replica::replica::snapshot::file::{About, Save};
+use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
+use kuberaft_replica::parts::snapshot::Cut;
+use kuberaft_replica::parts::snapshot::file::{About, Save};
 use kuberaft_types::types::{Instant, LogIndex, NodeId};
 
 use super::history::{FRAME_MICROS, MemberFrame};

@@ -14,8 +14,8 @@ use kuberaft_backup::StoreFailureKind::{Missing, Unavailable, Unreadable};
 use kuberaft_backup::{
     ArchiveStore, StoreFailure, StoreFailureKind, StoreRequest, StoredFile, describe, verify_chunks,
 };
-use kuberaft_replica::replica::archive::{Replay, ReplayGoal};
-use kuberaft_replica::replica::snapshot::file::{About, FileError};
+use kuberaft_replica::parts::archive::{Replay, ReplayGoal};
+use kuberaft_replica::parts::snapshot::file::{About, FileError};
 use kuberaft_types::types::Instant;
 
 use super::world::World;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kuberaft_core::internal::{Stage, StageOperations, StageSample};
 use kuberaft_core::kv::{Command, Txn};
 use kuberaft_core::plant::Planted;
-use kuberaft_replica::replica::turn::Request;
+use kuberaft_replica::parts::turn::Request;
 use kuberaft_types::types::{Condition, Instant};
 
 pub(super) use self::illness::{Affliction, Illness};

@@ -14,7 +14,7 @@ use kuberaft_core::membership::{
 };
 use kuberaft_core::raft::{Change, NewMember};
 use kuberaft_core::random::Random;
-use kuberaft_replica::replica::turn::Request;
+use kuberaft_replica::parts::turn::Request;
 use kuberaft_types::types::{LogIndex, NodeId, RequestId};
 
 use super::{PODS, pod_name};

@@ -7,7 +7,7 @@ use kuberaft_core::internal::{
     Condition, Course, ExitWait, FindingCode, News, PodFate, ReleaseStep, ReleaseView, RepairStep,
     RolloutRepair, Steering, choose_successor,
 };
-use kuberaft_replica::replica::turn::Request;
+use kuberaft_replica::parts::turn::Request;
 use kuberaft_types::types::{Instant, LogIndex, NodeId, RequestId};
 
 use super::control_plane::{ApiError, Deed};

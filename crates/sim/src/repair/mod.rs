@@ -12,8 +12,8 @@ use std::sync::{Arc, PoisonError};
 use kuberaft_core::internal::{KnownDamage, RepairGuard, RepairKind, StorageFacts};
 use kuberaft_core::kv::Row;
 use kuberaft_core::kv::internal::{ValueCache, ValuePeers, scrub_rows};
-use kuberaft_replica::replica::internal::{LogCondition, note_log_failure, request_upkeep, tend_log};
-use kuberaft_replica::storage::internal::{CheckpointStore, segment_checks};
+use kuberaft_replica::parts::LogCondition;
+use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::inspect;
 use kuberaft_types::types::LogIndex;
 
@@ -99,12 +99,12 @@ impl Cluster {
         let Process { repairs: Some(repairs), log, log_job: None, state, .. } = self.process(node) else {
             return;
         };
-        for segment in segment_checks(log.wal()) {
+        for segment in log.wal().segment_checks() {
             if let Err(error) = segment.run(scrubs.then_some(&mut |_| ControlFlow::Continue(()))) {
-                note_log_failure(log, &error);
+                log.note_failure(&error);
             }
         }
-        repairs.log = tend_log(log).expect("the disk works");
+        repairs.log = log.tend().expect("the disk works");
         if scrubs {
             // What stays damaged is tried again in each round.
             let _ = scrub_rows(&view.rows_by_revision());
@@ -114,7 +114,7 @@ impl Cluster {
         repairs.cache.repairs.count(RepairKind::Log, repairs.log.dropped);
         if self.machines[node].state.free_bytes().is_some() {
             // A full disk has no entries that would bring the next checkpoint.
-            request_upkeep(&mut self.process(node).dispatcher);
+            self.process(node).dispatcher.request_upkeep();
         }
         self.tell_rooms();
         self.prepare_segment(node);

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::kv::internal::{PeerCopy, ValueName, ValuePeers, copy_for_peer};
 use kuberaft_core::kv::{Row, View};
-use kuberaft_replica::replica::SharedStore;
+use kuberaft_replica::parts::SharedStore;
 use kuberaft_types::types::NodeId;
 
 use crate::cluster::Cluster;

@@ -7,10 +7,11 @@ use kuberaft_core::internal::{
     Diagnosis, News, RepairAction, RepairCase, RepairGuard, RepairKind, RepairPlan, RepairRecord, Soundness,
     Treatment, TreatmentStep,
 };
-use kuberaft_replica::replica::turn::Request;
-use kuberaft_replica::storage::data_dir::internal::loss_of;
+use kuberaft_replica::parts::turn::Request;
+use kuberaft_replica::storage::data_dir::loss_of;
 use kuberaft_replica::storage::files::Files;
-use kuberaft_replica::storage::internal::{CheckpointStore, salvage_log};
+use kuberaft_replica::storage::salvage_log;
+use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::{Owner, RecoveredLog, Wal, inspect};
 use kuberaft_types::types::{LogIndex, LogPosition, NodeId, RequestId};
 

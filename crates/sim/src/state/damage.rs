@@ -7,7 +7,7 @@ use kuberaft_core::kv::Store;
 use kuberaft_core::kv::internal::{StateMachine, compress, scrub_rows};
 use kuberaft_core::random::Random;
 use kuberaft_replica::storage::StorageError;
-use kuberaft_replica::storage::internal::CheckpointStore;
+use kuberaft_replica::storage::state::CheckpointStore;
 
 use super::{SharedStateDisk, SimState, StateDisk, VALUE_BYTES_MIN};
 use crate::disk::SimDisk;

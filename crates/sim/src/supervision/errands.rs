@@ -5,9 +5,8 @@ use std::time::Duration;
 use kuberaft_core::internal::{Ending, Errand, Halt, News, Survey};
 use kuberaft_core::kv::internal::{snapshot_bytes_max, verify_values};
 use kuberaft_core::raft::Change;
-use kuberaft_replica::replica::turn::Request;
+use kuberaft_replica::parts::turn::Request;
 use kuberaft_replica::storage::StorageError;
-use kuberaft_replica::storage::internal::disk_fault;
 use kuberaft_types::types::{Instant, NodeId, RequestId};
 
 use crate::clients;
@@ -114,7 +113,7 @@ impl Cluster {
     }
 
     pub(crate) fn fail_checkpoints(&mut self, node: usize, error: &StorageError) {
-        let fault = disk_fault(error).filter(|_| self.setup.failures.damages_files);
+        let fault = error.disk_fault().filter(|_| self.setup.failures.damages_files);
         match &mut self.process(node).supervised {
             Some(supervised) if fault.is_some() => supervised.failed_state = fault,
             _ => self.halt(node, &error.to_string()),

@@ -16,7 +16,6 @@ use kuberaft_core::kv::internal::ApplyHold;
 use kuberaft_core::membership::internal::PlaceInquiry;
 use kuberaft_core::raft::Settings;
 use kuberaft_core::raft::internal::{Advice, before_log, succession};
-use kuberaft_replica::replica::internal::{checkpointed, intake, set_gate};
 use kuberaft_types::types::{Instant, LogIndex, NodeId, Term};
 
 use crate::agenda::SimEvent;
@@ -91,7 +90,7 @@ impl Cluster {
         for node in 0..self.machines.len() {
             if self.is_running(node) {
                 self.process(node).supervised = None;
-                set_gate(&mut self.process(node).snapshots.receiving, SnapshotGate::Open);
+                self.process(node).snapshots.receiving.set_gate(SnapshotGate::Open);
                 self.start_supervisor(node);
             }
         }
@@ -257,10 +256,10 @@ impl Cluster {
         }
         let mut storage = StorageFacts {
             stages: supervised.stages.take_samples(now, planted),
-            intake: intake(&process.snapshots.receiving),
+            intake: process.snapshots.receiving.intake(),
             failed_state: supervised.failed_state.clone(),
             first_entry: before_log(process.dispatcher.core().raft()).index.next(),
-            checkpointed: checkpointed(process.dispatcher.core()),
+            checkpointed: process.dispatcher.core().checkpointed(),
             // Simulated links have no limit of bandwidth, so load excuses no delay, and no bytes are counted.
             ..process.repairs.as_ref().map_or_default(crate::repair::NodeRepairs::take_facts)
         };
@@ -306,7 +305,7 @@ impl Cluster {
             Action::Ration(ration) => {
                 supervised.recovery = ration.recovery;
                 self.process(node).log.hold().archived = ration.archived;
-                set_gate(&mut self.process(node).snapshots.receiving, ration.gate);
+                self.process(node).snapshots.receiving.set_gate(ration.gate);
                 self.tell_space(node);
             }
             Action::Post(bulletin) => {

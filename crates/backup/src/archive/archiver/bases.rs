@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::internal::Backoff;
 
 use super::{Archive, Archiver, ArchiverError, ArchiverEvent, CurrentArchive, for_each_archive};

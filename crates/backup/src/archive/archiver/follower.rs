@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use kuberaft_core::kv::internal::WallTime;
-use kuberaft_replica::replica::archive::ArchivePage;
+use kuberaft_replica::parts::archive::ArchivePage;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::types::{LogIndex, Revision};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_core::kv::internal::{CLOCK_TOLERANCE, ClockPeriod, ClockReading, WallTime, time_of};
 use kuberaft_core::raft::Payload;
-use kuberaft_replica::replica::archive::ArchivePage;
+use kuberaft_replica::parts::archive::ArchivePage;
 use kuberaft_types::types::{LogIndex, Revision};
 
 use crate::archive::entry_id::EntryId;

@@ -7,7 +7,7 @@
 
 use kuberaft_core::kv::internal::{WallTime, time_of};
 use kuberaft_core::raft::{Entry, Payload};
-use kuberaft_replica::replica::archive::{ArchivePage, StateStamp};
+use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
 use kuberaft_types::types::{LogIndex, Revision, Term};
 
 use crate::archive::entry_id::EntryId;

@@ -6,8 +6,8 @@ mod time;
 use bytes::Bytes;
 use kuberaft_core::kv::Row;
 use kuberaft_core::kv::internal::WallTime;
-use kuberaft_replica::replica::archive::{ReplayGoal, Replayed};
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::archive::{ReplayGoal, Replayed};
+use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, Revision};
 
 use super::bugs::ArchiveBug;

@@ -1,7 +1,6 @@
 //! Follows a route, and plans another when a file of it turns out to be unusable.
 
-use kuberaft_replica::replica::archive::{ArchiveError, ArchivePage, Replay, ReplayGoal, Replayed};
-use kuberaft_replica::replica::internal::PageReplay;
+use kuberaft_replica::parts::archive::{ArchiveError, ArchivePage, Replay, ReplayGoal, Replayed};
 use kuberaft_types::types::{LogIndex, Revision};
 
 use super::{ReplayedState, Restore, RestoreNotice};

@@ -1,7 +1,7 @@
 //! Finds the entry that a cluster had reached at a time.
 
 use kuberaft_core::kv::internal::WallTime;
-use kuberaft_replica::replica::archive::ArchivePage;
+use kuberaft_replica::parts::archive::ArchivePage;
 use kuberaft_types::types::Revision;
 
 use super::{FoundState, Restore, RestoreNotice};

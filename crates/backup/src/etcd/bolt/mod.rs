@@ -13,7 +13,7 @@ mod reader;
 mod writer;
 
 // The storage defines the magic number, because it refuses to open a data directory that holds such a file.
-use kuberaft_replica::storage::internal::BOLT_MAGIC as MAGIC;
+use kuberaft_replica::storage::BOLT_MAGIC as MAGIC;
 pub(super) use reader::Bolt;
 pub(super) use writer::{BoltLayout, BoltWriter, Item};
 

@@ -6,7 +6,7 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-use kuberaft_replica::replica::snapshot::file::FileError;
+use kuberaft_replica::parts::snapshot::file::FileError;
 
 use super::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF, MAGIC, VERSION, checksum};
 

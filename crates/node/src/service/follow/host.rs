@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kuberaft_backup::etcd_hash;
-use kuberaft_backup::follow::ports::{FollowEvent, FollowHost, FollowSource};
+use kuberaft_backup::follow::ports::{FollowEvent, FollowHost};
 use kuberaft_backup::follow::{FollowError, FollowTask};
 use kuberaft_core::kv::access::{AccessChange, AccessError, Principal};
 use kuberaft_core::kv::follow::{FollowChange, FollowState, FollowStep};

@@ -1,11 +1,11 @@
 //! What was done to a node's data other than by a running node: recorded in the data itself.
 
+use kuberaft_types::types::{ClusterId, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::super::StorageError;
 use super::super::state::Database;
 use super::Place;
-use crate::types::{ClusterId, LogPosition, NodeId};
 
 /// Item of sled's tree `meta`.
 const AUDIT: &str = "audit";

@@ -13,18 +13,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kuberaft_core::internal::{Loss, RepairRecord};
+use kuberaft_core::raft::Configuration;
+use kuberaft_types::types::{LogIndex, LogPosition, NodeId};
 use rustix::io::Errno;
 
 use super::overtaken::{CONTACTS, fork_path, successor_path, write};
 use super::set_aside::{finish, free_name, rename, size_bytes};
 use super::{Identity, Tombstone, exists, log_place, notes, prepare, read_identity, sync};
-use crate::raft::Configuration;
 use crate::storage::files::OsFiles;
-use crate::storage::state::{Database, SledStore};
+use crate::storage::state::{CheckpointStore, Database, SledStore};
 use crate::storage::wal::salvage::{any_owner, salvage_log};
 use crate::storage::wal::{Options, Owner, RecoveredLog, Wal, inspect};
-use crate::storage::{Checkpoint, CheckpointStore, Lock, StorageError, check_fit};
-use crate::types::{LogIndex, LogPosition, NodeId};
+use crate::storage::{Checkpoint, Lock, StorageError, check_fit};
 
 pub(super) const WHOLE: &str = "data.repaired";
 pub(super) const DAMAGED: &str = "data.damaged";

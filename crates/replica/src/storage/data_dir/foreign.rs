@@ -4,15 +4,16 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use kuberaft_core::kv::access::AccessChange;
+use kuberaft_core::kv::{Action, Command, Submission, Work};
+use kuberaft_core::raft::EntryKind;
+use kuberaft_types::types::Revision;
+
 use super::{DataDir, nearby};
-use crate::kv::access::AccessChange;
-use crate::kv::{Action, Command, Submission, Work};
-use crate::raft::EntryKind;
+use crate::storage::StorageError;
 use crate::storage::files::OsFiles;
-use crate::storage::state::SledStore;
+use crate::storage::state::{CheckpointStore, SledStore};
 use crate::storage::wal::{StoredEntry, inspect};
-use crate::storage::{CheckpointStore, StorageError};
-use crate::types::Revision;
 
 /// What bbolt's first page has behind its 16-byte header, little-endian. That is all that this crate knows of the format:
 /// `kuberaft-backup` reads and writes it.

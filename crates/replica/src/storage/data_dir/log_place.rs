@@ -85,29 +85,6 @@ pub fn refuse_lost_data(root: &Path, wal_dir: &Path) -> Result<(), StorageError>
     Err(StorageError::Identity { path: root.to_owned(), what })
 }
 
-/// Has the log moved to `wal_dir` before it is opened, or else into the data directory.
-///
-/// # Errors
-/// That directory cannot be created.
-pub fn place_log(directory: &mut DataDir, wal_dir: Option<&Path>) -> Result<(), StorageError> {
-    // Otherwise a copy of the data directory would write into the original's log.
-    directory.log_place = LogPlace::Inside;
-    let Some(wal_dir) = wal_dir else { return Ok(()) };
-    fs::create_dir_all(wal_dir).map_err(StorageError::disk("create", wal_dir))?;
-    let wal_dir = fs::canonicalize(wal_dir).map_err(StorageError::disk("resolve", wal_dir))?;
-    if fs::canonicalize(&directory.data).is_ok_and(|data| wal_dir.starts_with(data)) {
-        let what = "--wal-dir cannot be inside this folder, which is replaced as a whole".into();
-        return Err(StorageError::Identity { path: directory.data.clone(), what });
-    }
-    for folder in list(&wal_dir)? {
-        if is_log(&folder) && Some(&folder) != linked(&directory.data).as_ref() {
-            tracing::warn!(path = %folder.display(), "--wal-dir has a log that this data directory does not use");
-        }
-    }
-    directory.log_place = LogPlace::Below(wal_dir);
-    Ok(())
-}
-
 /// Copies the log to its place, and switches to the copy with one rename.
 pub(super) fn settle(directory: &mut DataDir) -> Result<(), StorageError> {
     let (data, wal_dir) = match &directory.log_place {
@@ -181,4 +158,29 @@ fn remove(path: &Path) -> Result<(), StorageError> {
 fn list(folder: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let paths = fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     paths.map_err(StorageError::disk("list", folder))
+}
+
+impl DataDir {
+    /// Has the log moved to `wal_dir` before it is opened, or else into the data directory.
+    ///
+    /// # Errors
+    /// That directory cannot be created.
+    pub fn place_log(&mut self, wal_dir: Option<&Path>) -> Result<(), StorageError> {
+        // Otherwise a copy of the data directory would write into the original's log.
+        self.log_place = LogPlace::Inside;
+        let Some(wal_dir) = wal_dir else { return Ok(()) };
+        fs::create_dir_all(wal_dir).map_err(StorageError::disk("create", wal_dir))?;
+        let wal_dir = fs::canonicalize(wal_dir).map_err(StorageError::disk("resolve", wal_dir))?;
+        if fs::canonicalize(&self.data).is_ok_and(|data| wal_dir.starts_with(data)) {
+            let what = "--wal-dir cannot be inside this folder, which is replaced as a whole".into();
+            return Err(StorageError::Identity { path: self.data.clone(), what });
+        }
+        for folder in list(&wal_dir)? {
+            if is_log(&folder) && Some(&folder) != linked(&self.data).as_ref() {
+                tracing::warn!(path = %folder.display(), "--wal-dir has a log that this data directory does not use");
+            }
+        }
+        self.log_place = LogPlace::Below(wal_dir);
+        Ok(())
+    }
 }

@@ -13,16 +13,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kuberaft_core::kv::internal::StateView;
+use kuberaft_core::raft::AppendEntries;
+use kuberaft_types::types::{IoId, LogIndex};
+
 use super::set_aside::{finish, rename};
 use super::{BootstrapIntent, FORMAT, INTENT, Identity, audit, exists, prepare, sync};
-use crate::kv::internal::StateView;
-use crate::raft::AppendEntries;
+use crate::storage::StorageError;
 use crate::storage::files::OsFiles;
 use crate::storage::legacy::{LegacyMember, read_member};
-use crate::storage::state::{Database, SledStore};
+use crate::storage::state::{CheckpointStore, Database, SledStore, StagingArea};
 use crate::storage::wal::{Options, Owner, Wal};
-use crate::storage::{CheckpointStore, StagingArea, StorageError};
-use crate::types::{IoId, LogIndex};
 
 pub(super) const WHOLE: &str = "data.migrated";
 pub(super) const BEFORE: &str = "data.before-migration";

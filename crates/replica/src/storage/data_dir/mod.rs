@@ -43,52 +43,43 @@ mod remade;
 mod set_aside;
 pub(super) mod unfinished;
 
-use std::fs;
-use std::io;
 use std::ops::ControlFlow;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+pub(super) use audit::read as read_audit;
+pub use audit::{AuditRecord, Cause};
+pub(in crate::storage) use damaged::place_for_damaged_state;
+pub use foreign::refuse_foreign;
+use kuberaft_core::raft::{AppendEntries, Configuration};
+use kuberaft_types::types::{ClusterId, NodeId};
+pub use place::Place;
+pub use remade::{NewData, Remake, claim_empty, is_empty};
 use serde::{Deserialize, Serialize};
+pub use set_aside::{Tombstone, kept_aside, set_aside};
 
+pub use super::data_dir::damaged::{
+    DamageSigns, DamagedData, Examination, examine, is_read_error, is_state_error, loss_of, state_bytes,
+    takes_new_files, works_again,
+};
+pub use super::data_dir::foreign::quoted;
+pub use super::data_dir::formation::{FormationInbox, FormationOrder};
+pub use super::data_dir::nearby::earlier_data;
+pub use super::data_dir::notes::{
+    ScrubPlace, record_notes, record_repairs, recorded_notes, recorded_repairs,
+};
+pub use super::data_dir::opened::{OpenedData, open_without_state};
+pub use super::data_dir::overtaken::{
+    displace, fork_path, record_contacts, record_fork, record_successor, recorded_contacts, recorded_fork,
+    recorded_successor, successor_path,
+};
+pub use super::data_dir::set_aside::open_removed;
 use super::descriptors::wait_for;
 use super::files::OsFiles;
 use super::state::{Database, SledStore, ValueLayout};
 use super::wal::{Options, Owner, Wal};
 use super::{Lock, StorageError, legacy};
-use crate::raft::{AppendEntries, Configuration};
-use crate::types::{ClusterId, NodeId};
-
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::Opened;
-pub(super) use audit::read as read_audit;
-pub use audit::{AuditRecord, Cause};
-pub(in crate::storage) use damaged::place_for_damaged_state;
-pub use foreign::refuse_foreign;
-pub(crate) use opened::OpenedData;
-pub use place::Place;
-pub use remade::{NewData, Remake, claim_empty, is_empty};
-pub use set_aside::{Tombstone, kept_aside, set_aside};
-
-/// For the other crates of the workspace; not part of the API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::damaged::{
-        DamageSigns, DamagedData, Examination, examine, is_read_error, is_state_error, loss_of, state_bytes,
-        takes_new_files, works_again,
-    };
-    pub use super::foreign::quoted;
-    pub use super::formation::{FormationInbox, FormationOrder};
-    pub use super::nearby::earlier_data;
-    pub use super::notes::{ScrubPlace, record_notes, record_repairs, recorded_notes, recorded_repairs};
-    pub use super::opened::{OpenedData, open_without_state};
-    pub use super::overtaken::{
-        displace, fork_path, record_contacts, record_fork, record_successor, recorded_contacts,
-        recorded_fork, recorded_successor, successor_path,
-    };
-    pub use super::remade::NewState;
-    pub use super::set_aside::open_removed;
-}
 
 /// The newest layout of the directory.
 const NEWEST_FORMAT: u32 = 10;
@@ -295,7 +286,6 @@ impl DataDir {
     }
 
     /// Deletes the data of a node that has never had a cluster, so that a restore can take its place. Returns the lock.
-    #[doc(hidden)]
     pub fn into_empty(self) -> Result<Lock, StorageError> {
         if self.identity.cluster_id.is_some() || self.intent.is_some() {
             return Err(StorageError::Identity {

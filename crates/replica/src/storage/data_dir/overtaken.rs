@@ -11,17 +11,16 @@
 //! These files are inside `data`, so a recovery leaves them behind with the data that they are about.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use kuberaft_types::types::{ClusterId, LogIndex};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::super::{Lock, StorageError};
 use super::set_aside::{finish, rename};
 use super::{Identity, prepare, sync};
-use crate::types::{ClusterId, LogIndex};
 
 pub(super) const WHOLE: &str = "data.rejoining";
 pub(super) const DISPLACED: &str = "data.displaced";

@@ -14,6 +14,9 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kuberaft_core::raft::AppendEntries;
+use kuberaft_types::types::{ClusterId, NodeId};
+
 use super::super::descriptors::wait_for;
 use super::super::files::OsFiles;
 use super::super::state::{Checkpoint, CheckpointStore, Database, SledStagingArea, SledStore};
@@ -21,8 +24,6 @@ use super::super::wal::{Options, Owner, Wal};
 use super::super::{Lock, StorageError};
 use super::set_aside::{finish, rename};
 use super::{AuditRecord, FORMAT, Identity, Place, exists, prepare, sync, sync_with_parents, unfinished};
-use crate::raft::AppendEntries;
-use crate::types::{ClusterId, NodeId};
 
 pub(super) const WHOLE: &str = "data.recovered";
 pub(super) const BEFORE: &str = "data.before-recovery";
@@ -107,8 +108,7 @@ impl NewData {
     }
 }
 
-/// Gives [`NewData`] its state.
-pub trait NewState {
+impl NewData {
     /// Where the state is to be written.
     ///
     /// # Errors
@@ -116,7 +116,9 @@ pub trait NewState {
     ///
     /// # Panics
     /// Never: the state is there until it is installed.
-    fn stage_state(&self) -> Result<SledStagingArea, StorageError>;
+    pub fn stage_state(&self) -> Result<SledStagingArea, StorageError> {
+        self.state.as_ref().expect("it is there until it is installed").stage()
+    }
 
     /// Makes it the node's data: `staging` is the state as of `checkpoint`, behind which the log begins with `first`.
     /// Durable. Returns where the data is that was there before.
@@ -126,20 +128,7 @@ pub trait NewState {
     ///
     /// # Panics
     /// Never: the state is there until it is installed, here.
-    fn install_state(
-        self,
-        staging: SledStagingArea,
-        checkpoint: Checkpoint,
-        first: &AppendEntries,
-    ) -> Result<Option<PathBuf>, StorageError>;
-}
-
-impl NewState for NewData {
-    fn stage_state(&self) -> Result<SledStagingArea, StorageError> {
-        self.state.as_ref().expect("it is there until it is installed").stage()
-    }
-
-    fn install_state(
+    pub fn install_state(
         mut self,
         staging: SledStagingArea,
         checkpoint: Checkpoint,

@@ -16,6 +16,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::super::wal::Options;
@@ -23,7 +24,6 @@ use super::super::{Lock, StorageError};
 use super::{
     DataDir, Database, Identity, damaged, exists, migration, overtaken, prepare, read_identity, remade, sync,
 };
-use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Item of sled's tree `meta`.
 pub(super) const TOMBSTONE: &str = "tombstone";

@@ -18,12 +18,12 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use kuberaft_types::types::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use super::foreign::quoted;
 use super::{Database, claim_empty, exists, read_identity, set_aside, sync, sync_with_parents};
 use crate::storage::{Lock, StorageError};
-use crate::types::ClusterId;
 
 pub(super) const RESTORE: &str = "unfinished-restore";
 const RECOVERY: &str = "unfinished-recovery";

@@ -1,12 +1,12 @@
 //! The content of a backup of format 1, and the digest that proves it.
 
 use bytes::Bytes;
+use kuberaft_core::kv::internal::{StateRecord, StateView, add_migrated};
+use kuberaft_core::kv::{MigratedState, OpResult, Remembered, Store, View, legacy_digest};
+use kuberaft_core::raft::Snapshot;
+use kuberaft_types::types::Revision;
 
 use super::records::decode_chunk;
-use crate::kv::internal::{StateRecord, StateView, add_migrated};
-use crate::kv::{MigratedState, OpResult, Remembered, Store, View, legacy_digest};
-use crate::raft::Snapshot;
-use crate::types::Revision;
 
 /// The format of a backup that is converted as it is read.
 pub(crate) const BACKUP_FORMAT: u32 = 1;

@@ -2,15 +2,15 @@
 
 use bytes::{BufMut, Bytes};
 use crc32c::crc32c;
+use kuberaft_core::kv::internal::{StateMachine, StateView, add_migrated};
+use kuberaft_core::kv::{Command, MigratedState, Store};
+use kuberaft_core::raft::Snapshot;
+use kuberaft_types::fuzz_input::Input;
+use kuberaft_types::types::{LogIndex, LogPosition, LogTime, Revision, Term};
 
 use super::backup::LegacyBackup;
 use super::log::{HEADER_BYTES, decode_command, decode_header};
 use super::records::decode_stored;
-use crate::kv::internal::{StateMachine, StateView, add_migrated};
-use crate::kv::{Command, MigratedState, Store};
-use crate::raft::Snapshot;
-use crate::types::{LogIndex, LogPosition, LogTime, Revision, Term};
-use kuberaft_types::fuzz_input::Input;
 
 /// The entry and the time that the records are a state of.
 const COVERED: u64 = 100;

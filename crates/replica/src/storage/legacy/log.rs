@@ -12,15 +12,15 @@ use std::path::Path;
 
 use bytes::Bytes;
 use crc32c::crc32c;
+use kuberaft_core::kv::{Command, Condition, IdempotencyKey, Txn};
+use kuberaft_core::raft::{EntryKind, HardState, Payload};
+use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
 
 use super::at_migrated_level;
 use super::records::{UNKNOWN_KIND, take_bytes, take_u8, take_u32, take_u64};
-use crate::kv::{Command, Condition, IdempotencyKey, Txn};
-use crate::raft::{EntryKind, HardState, Payload};
 use crate::storage::StorageError;
 use crate::storage::files::{Files, OsFiles};
 use crate::storage::wal::{HeaderError, Inspected, LogRecord, Owner, SegmentHeader, inspect_with};
-use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
 
 const LOG_FORMAT: u32 = 2;
 /// Without the checksum.

@@ -16,17 +16,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(crate) use backup::{BACKUP_FORMAT, LegacyBackup};
+use kuberaft_core::kv::internal::add_migrated;
+use kuberaft_core::kv::{MigratedState, Store};
+use kuberaft_core::raft::{Configuration, Entry, HardState, Payload};
+use kuberaft_types::types::LogIndex;
 pub(super) use log::{inspect_log, is_legacy_log};
 pub(super) use records::decode_stored;
 
 use super::files::OsFiles;
-use super::state::SledStore;
+use super::state::{CheckpointStore, SledStore};
 use super::wal::{Owner, read_entries};
-use super::{Checkpoint, CheckpointStore, Fit, StorageError, check_fit};
-use crate::kv::internal::add_migrated;
-use crate::kv::{MigratedState, Store};
-use crate::raft::{Configuration, Entry, HardState, Payload};
-use crate::types::LogIndex;
+use super::{Checkpoint, Fit, StorageError, check_fit};
 
 /// The format of the data directory that is migrated.
 pub(super) const DIRECTORY_FORMAT: u32 = 2;

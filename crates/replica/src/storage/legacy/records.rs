@@ -10,10 +10,9 @@
 //! The value of a row that deletes has length 2^32 - 1.
 
 use bytes::{Buf, Bytes};
-
-use crate::kv::internal::StateRecord;
-use crate::kv::{OpResult, Remembered, Row, TxnResult};
-use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
+use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::kv::{OpResult, Remembered, Row, TxnResult};
+use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 pub(super) const CUT_SHORT: &str = "cut short";
 pub(super) const UNKNOWN_KIND: &str = "unknown kind";

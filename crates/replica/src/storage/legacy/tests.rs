@@ -1,12 +1,12 @@
 //! Members that migrate at different entries reach the same state. `tests/integration/process/released.rs` has real data.
 
 use bytes::Bytes;
+use kuberaft_core::kv::internal::{StateMachine, StateRecord, StateView, add_migrated};
+use kuberaft_core::kv::{Command, Condition, IdempotencyKey, MigratedState, Store, Txn, TxnError};
+use kuberaft_core::random::Random;
+use kuberaft_types::types::{LogIndex, LogTime, Revision};
 
 use super::log::decode_command;
-use crate::kv::internal::{StateMachine, StateRecord, StateView, add_migrated};
-use crate::kv::{Command, Condition, IdempotencyKey, MigratedState, Store, Txn, TxnError};
-use crate::random::Random;
-use crate::types::{LogIndex, LogTime, Revision};
 
 fn empty() -> Store {
     MigratedState::new(Revision(0), LogIndex(0), LogTime(0)).finish().unwrap()

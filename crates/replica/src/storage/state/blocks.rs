@@ -13,11 +13,11 @@
 
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
+use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_types::types::{LogIndex, Revision, RowRevision};
 
 use super::Contents;
 use super::values::{BlockItem, COMPRESSED_STUB, DIGEST_STUB, OFFSET_STUB, RowStub, STUB, large_row};
-use crate::kv::internal::StateRecord;
-use crate::types::{LogIndex, Revision, RowRevision};
 
 const ONE_BY_ONE: &str = "deletions are stored one by one";
 /// A block is closed before it grows beyond this. With its headers, it fits the allocator's size class of 5 KiB.

@@ -3,15 +3,15 @@
 
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
+use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::kv::{LeaseRecord, OpResult, QuotaRecord, RangeResult, Remembered, Row, TxnResult};
+use kuberaft_types::fuzz_input::Input;
+use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 use super::Contents;
 use super::blocks::{Block, BlockReader};
 use super::value_files::decode_index;
 use super::values::RowStub;
-use crate::kv::internal::StateRecord;
-use crate::kv::{LeaseRecord, OpResult, QuotaRecord, RangeResult, Remembered, Row, TxnResult};
-use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
-use kuberaft_types::fuzz_input::Input;
 
 /// Records are read or refused, and what is read is written in the same bytes. Pieces of blocks are put together or
 /// refused, with checksums that are good and others.

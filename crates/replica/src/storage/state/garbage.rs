@@ -4,12 +4,13 @@
 //! records finds out, which takes time in proportion to their number. Between surveys, the last result serves as an estimate. An
 //! error on one side makes the other side look dead, so it leads to the next survey.
 
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::{StateRecord, StoredBytes, is_compressed, stored_len};
+use kuberaft_types::types::RowRevision;
+
 use super::LiveState;
 use super::value_files::CollectionGoal;
 use super::values::RowStub;
-use crate::kv::Row;
-use crate::kv::internal::{StateRecord, StoredBytes, is_compressed, stored_len};
-use crate::types::RowRevision;
 
 /// Bytes in value files, and bytes of records in sled's blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

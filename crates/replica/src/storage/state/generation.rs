@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
+use kuberaft_core::kv::internal::{StateRecord, stored_len};
 use kuberaft_types::internal::Backoff;
 
 use super::blocks::{Block, BlockReader, DecodeRecord, Last, first_key};
@@ -19,7 +20,6 @@ use super::large_values::{LargeValues, ValueLayout};
 use super::value_files::{Located, ValueFiles};
 use super::values::{BlockItem, RowStub, VALUES, large_row};
 use super::{Contents, Recorded};
-use crate::kv::internal::{StateRecord, stored_len};
 use crate::storage::StorageError;
 use crate::storage::data_dir::sync;
 use crate::storage::descriptors::wait_for;

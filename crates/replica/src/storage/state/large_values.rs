@@ -9,15 +9,15 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use kuberaft_core::kv::Row;
+use kuberaft_types::types::RowRevision;
 use serde::{Deserialize, Serialize};
 
 use super::value_files::{RecordedFile, ValueFiles, ValueReader};
 use super::values::{RowStub, SingleValueFile, VALUES};
-use crate::kv::Row;
 use crate::storage::StorageError;
 use crate::storage::descriptors::wait_for;
 use crate::storage::files::OsFiles;
-use crate::types::RowRevision;
 
 /// The single file can be cut about this often.
 const MARK_BYTES: u64 = 1 << 20;
@@ -128,7 +128,7 @@ impl LargeValues {
         if self.single.size_bytes() > 0 {
             return self.marks().first().map(|(revision, _)| *revision);
         }
-        let beyond_all = RowRevision { main: crate::types::Revision(u64::MAX), sub: u32::MAX };
+        let beyond_all = RowRevision { main: kuberaft_types::types::Revision(u64::MAX), sub: u32::MAX };
         Some(self.files.first_revision().unwrap_or(beyond_all))
     }
 

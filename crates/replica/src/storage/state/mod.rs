@@ -41,60 +41,47 @@ mod values;
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::{LiveRecords, SledStaging, SledState, Staging, StateStore};
-#[doc(hidden)]
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::{Stored, Stub, ValueFile};
 pub(super) use database::Database;
 pub(super) use generation::{list as generations, path as generation_path};
 pub(super) use large_values::ValueLayout;
-pub(crate) use sled_state::{SledStagingArea, SledStore};
-pub(crate) use store::{CheckpointStore, LiveState, StagingArea};
-pub(crate) use values::{BlockItem, RowStub, SingleValueFile};
+use serde::{Deserialize, Serialize};
 
-/// What other crates of the workspace need of the state store. It is not part of the API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::garbage::{Garbage, StateBytes, Survey};
-    pub use super::rules::StateRules;
-    pub use super::scratch::Scratch;
-    pub use super::sled_state::repair::{SledPart, scrub_sled, with_sled};
-    pub use super::sled_state::{SledStagingArea, SledStore};
-    pub use super::store::{CheckpointStore, LiveState, StagingArea, is_covered};
-    pub use super::value_files::{
-        Collection, CollectionGoal, CollectionPiece, CollectionPlan, FileCheck, Located, RecordedFile,
-        SurveyedFiles, ValueFiles, ValueReader,
-    };
-    pub use super::values::{BlockItem, RowStub};
+pub use super::state::garbage::{Garbage, StateBytes, Survey};
+pub use super::state::rules::StateRules;
+pub use super::state::scratch::Scratch;
+pub use super::state::sled_state::repair::{SledPart, scrub_sled, with_sled};
+pub use super::state::sled_state::{SledStagingArea, SledStore};
+pub use super::state::store::{CheckpointStore, LiveState, StagingArea, is_covered};
+pub use super::state::value_files::{
+    Collection, CollectionGoal, CollectionPiece, CollectionPlan, FileCheck, Located, RecordedFile,
+    SurveyedFiles, ValueFiles, ValueReader,
+};
+pub use super::state::values::{BlockItem, RowStub};
 
-    /// How much the state's disk needs the space that a collection frees.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub enum DiskPressure {
-        /// It can wait.
-        None,
-        /// Writes will soon be rejected, or are.
-        Short,
-        /// Even a checkpoint may not fit.
-        Exhausted,
-    }
-
-    /// Returns the size of value files for a disk reserve, which must have room for one of them in addition to the log's needs.
-    #[must_use]
-    pub fn value_file_bytes(reserve_bytes: u64) -> u64 {
-        // Smaller files would make the list long, which every checkpoint repeats.
-        const BYTES_MIN: u64 = 8 << 20;
-        let bytes = super::value_files::FILE_BYTES;
-        if reserve_bytes == 0 { bytes } else { (reserve_bytes / 3).clamp(BYTES_MIN, bytes) }
-    }
+/// How much the state's disk needs the space that a collection frees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskPressure {
+    /// It can wait.
+    None,
+    /// Writes will soon be rejected, or are.
+    Short,
+    /// Even a checkpoint may not fit.
+    Exhausted,
 }
 
-use self::internal::DiskPressure;
+/// Returns the size of value files for a disk reserve, which must have room for one of them in addition to the log's needs.
+#[must_use]
+pub fn value_file_bytes(reserve_bytes: u64) -> u64 {
+    // Smaller files would make the list long, which every checkpoint repeats.
+    const BYTES_MIN: u64 = 8 << 20;
+    let bytes = super::state::value_files::FILE_BYTES;
+    if reserve_bytes == 0 { bytes } else { (reserve_bytes / 3).clamp(BYTES_MIN, bytes) }
+}
+
+use kuberaft_core::raft::Configuration;
+use kuberaft_types::types::{LogIndex, LogPosition, LogTime, Revision};
+
 use self::large_values::RecordedValues;
-use crate::raft::Configuration;
-use crate::types::{LogIndex, LogPosition, LogTime, Revision};
 
 /// What a checkpoint covers. The default is the empty state, before any entry.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,12 +2,13 @@
 //!
 //! In format 7, the new generation takes over the value files, so only stubs and small rows are copied.
 
+use kuberaft_core::kv::internal::StateRecord;
+
 use super::generation::Generation;
 use super::large_values::ValueLayout;
 use super::sled_state::SledStagingArea;
 use super::values::{BlockItem, RowStub, large_row};
 use super::{LiveState, StagingArea};
-use crate::kv::internal::StateRecord;
 use crate::storage::StorageError;
 
 /// What one piece writes: some milliseconds, which is how long writes and checkpoints may be held up.
@@ -63,7 +64,7 @@ impl Rewrite {
         }
         // A large value from before the first file is in a block of format 5, and stays in a block.
         let first = current.values.files.first_revision();
-        let is_filed = |row: &&crate::kv::Row| first.is_some_and(|first| row.revision() >= first);
+        let is_filed = |row: &&kuberaft_core::kv::Row| first.is_some_and(|first| row.revision() >= first);
         let stub = large_row(&record).filter(is_filed).map(RowStub::by_revision);
         self.staging.write_stored(&stub.map_or(BlockItem::Whole(record), BlockItem::Stub))
     }

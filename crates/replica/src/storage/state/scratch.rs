@@ -9,13 +9,14 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::value_files::homes::read_ranges;
-use crate::kv::Store;
-use crate::kv::internal::{
+use kuberaft_core::kv::Store;
+use kuberaft_core::kv::internal::{
     LARGE_VALUE_BYTES, StateMachine, StateRecord, ValueCache, ValueError, ValueFault, ValueHome, ValueSource,
     stored_value,
 };
-use crate::types::Revision;
+use kuberaft_types::types::Revision;
+
+use super::value_files::homes::read_ranges;
 
 /// A state with fewer bytes of large values needs no writable directory.
 const IN_MEMORY_BYTES: usize = 32 << 20;

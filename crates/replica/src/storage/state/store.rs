@@ -1,13 +1,12 @@
 //! What a replica needs of the place where its checkpoints go.
 
-use super::Checkpoint;
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::internal::{StateRecord, StateView, StoredBytes, ValueCache};
+use kuberaft_types::types::LogPosition;
+
 use super::blocks::Last;
-use super::internal::DiskPressure;
-use crate::kv::View;
-use crate::kv::internal::{StateRecord, StateView};
-use crate::kv::internal::{StoredBytes, ValueCache};
+use super::{Checkpoint, DiskPressure};
 use crate::storage::StorageError;
-use crate::types::LogPosition;
 
 /// What a rewritten state consists of, see [`CheckpointStore::begin_rewrite`].
 pub type LiveState = Box<dyn Iterator<Item = StateRecord> + Send>;

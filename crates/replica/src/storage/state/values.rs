@@ -15,17 +15,17 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut, Bytes};
 use crc32c::crc32c;
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::{StateRecord, stored_len, with_stored_value};
 
 use super::database::reserve;
-use crate::kv::Row;
-use crate::kv::internal::{StateRecord, stored_len, with_stored_value};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 
 /// The file's name in its generation.
 pub(super) const VALUES: &str = "values";
 /// Values of at least this size go to the file. Readers do not depend on it.
-pub(super) const VALUE_BYTES_MIN: usize = crate::kv::internal::LARGE_VALUE_BYTES;
+pub(super) const VALUE_BYTES_MIN: usize = kuberaft_core::kv::internal::LARGE_VALUE_BYTES;
 /// The first bytes of stubs, which no record has.
 pub(super) const COMPRESSED_STUB: u8 = 0xfc;
 pub(super) const DIGEST_STUB: u8 = 0xfd;

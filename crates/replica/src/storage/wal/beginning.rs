@@ -23,13 +23,14 @@
 
 use std::path::{Path, PathBuf};
 
+use kuberaft_core::raft::HardState;
+use kuberaft_types::types::{LogIndex, LogPosition};
+
 use super::positions::Positions;
 use super::segment::{self, Segment};
 use super::{DurableEnd, Rules, Wal};
-use crate::raft::HardState;
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files};
-use crate::types::{LogIndex, LogPosition};
 
 impl<F: Files> Wal<F> {
     /// Drops the segments whose entries are all at or below `through`, which a durable checkpoint must cover.

@@ -7,10 +7,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use crc32c::crc32c_append;
+use kuberaft_core::raft::{Entry, HardState, Payload};
+use kuberaft_types::types::{ClusterId, GroupId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::Owner;
-use crate::raft::{Entry, HardState, Payload};
-use crate::types::{ClusterId, GroupId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 /// Where records begin.
 pub(super) const HEADER_BLOCK_BYTES: usize = 4096;
@@ -338,7 +338,7 @@ pub(super) struct EntryView<'a> {
 
 impl EntryView<'_> {
     /// The entry, with memory of its own.
-    pub(super) fn to_entry(&self) -> Result<Entry, crate::raft::PayloadError> {
+    pub(super) fn to_entry(&self) -> Result<Entry, kuberaft_core::raft::PayloadError> {
         let payload = Payload::from_parts(self.kind, Bytes::copy_from_slice(self.data))?;
         let LogPosition { index, term } = self.position;
         Ok(Entry { term, index, time: self.time, payload })

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use kuberaft_core::raft::{AppendEntries, Entry, HardState, Payload};
+use kuberaft_types::fuzz_input::Input;
+use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::format::{self, RecordContent, SegmentHeader};
 use super::{Options, Owner, Wal, inspect, segment};
-use crate::raft::{AppendEntries, Entry, HardState, Payload};
 use crate::storage::files::{File, Files};
-use crate::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
-use kuberaft_types::fuzz_input::Input;
 
 const OWNER: Owner = Owner { node_id: NodeId(1), cluster_id: ClusterId(2) };
 const SEGMENT_BYTES: u32 = 16 << 10;

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use kuberaft_core::raft::{Entry, HardState};
+use kuberaft_types::types::{LogIndex, LogPosition};
 
 use super::format::{DecodeHeader, SegmentHeader, WalRecord};
 use super::scan::{ScannedRecord, scan_with};
 use super::{Owner, RecoveredLog};
-use crate::raft::{Entry, HardState};
 use crate::storage::StorageError;
 use crate::storage::files::Files;
-use crate::types::{LogIndex, LogPosition};
 
 /// A log as a whole.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ pub struct LogRecord {
 pub struct StoredEntry {
     /// Index and term.
     pub position: LogPosition,
-    /// The payload's kind: see [`crate::raft::EntryKind`].
+    /// The payload's kind: see [`kuberaft_core::raft::EntryKind`].
     pub kind: u8,
     /// The payload's content.
     pub data: Bytes,

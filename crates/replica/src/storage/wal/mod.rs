@@ -49,16 +49,17 @@ pub(super) mod segment;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
-use std::io;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
+use std::{fmt, io};
 
 pub use beginning::SegmentRemoval;
 pub(super) use format::{HeaderError, SegmentHeader};
 pub use inspect::{Inspected, LogRecord, StoredEntry, inspect};
 pub(super) use inspect::{inspect_with, read_entries};
+use kuberaft_core::raft::{AppendEntries, Entry, HardState, IndexedConfigurations};
+use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId};
 pub use rules::Rules;
 pub use scrub::{DamagedSegment, Pacer, Scrub};
 pub use segment::Preparation;
@@ -69,8 +70,6 @@ use self::scan::Scan;
 use self::segment::Segment;
 use super::StorageError;
 use super::files::{File, Files};
-use crate::raft::{AppendEntries, Entry, HardState, IndexedConfigurations};
-use crate::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId};
 
 /// Size of a segment for which a full disk has no room otherwise, unless what waits needs more.
 const SMALL_SEGMENT_BYTES: u64 = 256 << 10;

@@ -1,13 +1,14 @@
 //! Reading entries back while the log runs: for followers that lag, and for the start.
 
+use kuberaft_core::raft::Entry;
+use kuberaft_types::types::LogIndex;
+
 use super::Wal;
 use super::format::{self, ParsedRecord, WalRecord};
 use super::positions::RecordPlace;
 use super::segment::Segment;
-use crate::raft::Entry;
 use crate::storage::files::{File, Files};
 use crate::storage::{Damage, StorageError};
-use crate::types::LogIndex;
 
 impl<F: Files> Wal<F> {
     /// Reads flushed entries from `from` to `through`, fewer if `bytes_max` is reached (by

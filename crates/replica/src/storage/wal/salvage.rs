@@ -6,14 +6,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use kuberaft_core::raft::{Entry, HardState};
+use kuberaft_types::types::{LogIndex, LogTime, Term};
+
 use super::format::{
     self, ALIGNMENT, HEADER_BLOCK_BYTES, ParsedRecord, RecordContent, RecordHeader, SegmentHeader,
 };
 use super::{Options, Owner, newest, segment};
-use crate::raft::{Entry, HardState};
 use crate::storage::files::{File, Files};
 use crate::storage::{Checkpoint, StorageError};
-use crate::types::{LogIndex, LogTime, Term};
 
 /// What the log says since the last break in its chain.
 #[derive(Default)]

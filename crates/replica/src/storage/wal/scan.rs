@@ -4,6 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kuberaft_core::raft::{Configuration, EntryKind, HardState, IndexedConfigurations};
+use kuberaft_types::types::{LogIndex, LogTime};
+
 use super::format::{
     ALIGNMENT, DecodeHeader, EntryView, HEADER_BLOCK_BYTES, HeaderError, NUMBER_MAX, ParsedRecord,
     SegmentHeader, WalRecord, any_record_behind, find_record, is_cut, used_behind,
@@ -11,10 +14,8 @@ use super::format::{
 use super::positions::{Positions, RecordPlace};
 use super::segment::{self, Segment};
 use super::{Owner, RecoveredLog, TornTail, newest};
-use crate::raft::{Configuration, EntryKind, HardState, IndexedConfigurations};
 use crate::storage::files::{File, Files};
 use crate::storage::{Damage, StorageError};
-use crate::types::{LogIndex, LogTime};
 
 /// Everything that reading a log forward tells.
 pub(super) struct Scan<H> {

@@ -7,11 +7,12 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
+use kuberaft_types::types::LogIndex;
+
 use super::format::{self, ALIGNMENT, HEADER_BLOCK_BYTES, ParsedRecord, SegmentHeader};
 use super::{Owner, Wal, segment};
 use crate::storage::files::{File, Files};
 use crate::storage::{Damage, StorageError};
-use crate::types::LogIndex;
 
 /// Read at once, in bytes; a larger record is read as a whole.
 const PIECE_BYTES: usize = 256 << 10;
@@ -54,6 +55,24 @@ impl<F: Files> Wal<F> {
     #[must_use]
     pub fn scrub(&self) -> Scrub<F> {
         Scrub { files: self.files.clone(), directory: self.directory.clone(), owner: self.owner }
+    }
+
+    /// Returns a check for each segment of a log, the oldest first.
+    pub fn segment_checks(&self) -> Vec<SegmentCheck<F>> {
+        let check = |(at, segment): (usize, &segment::Segment<F::File>)| {
+            let next = self.segments.get(at + 1);
+            let (record, crc) = next.map_or((self.next_record, self.previous), |next| next.follows);
+            let through = next.map(|next| next.before.index);
+            SegmentCheck {
+                scrub: self.scrub(),
+                bytes: segment.bytes,
+                end: Chain { record, crc },
+                open_bytes: next.is_none().then_some(self.end),
+                sequence: segment.sequence,
+                through,
+            }
+        };
+        self.segments.iter().enumerate().map(check).collect()
     }
 }
 
@@ -182,24 +201,6 @@ pub struct SegmentCheck<F> {
     pub sequence: u64,
     /// Its last entry, if it is closed.
     pub through: Option<LogIndex>,
-}
-
-/// Returns a check for each segment of a log, the oldest first.
-pub fn segment_checks<F: Files>(wal: &Wal<F>) -> Vec<SegmentCheck<F>> {
-    let check = |(at, segment): (usize, &segment::Segment<F::File>)| {
-        let next = wal.segments.get(at + 1);
-        let (record, crc) = next.map_or((wal.next_record, wal.previous), |next| next.follows);
-        let through = next.map(|next| next.before.index);
-        SegmentCheck {
-            scrub: wal.scrub(),
-            bytes: segment.bytes,
-            end: Chain { record, crc },
-            open_bytes: next.is_none().then_some(wal.end),
-            sequence: segment.sequence,
-            through,
-        }
-    };
-    wal.segments.iter().enumerate().map(check).collect()
 }
 
 impl<F: Files> SegmentCheck<F> {

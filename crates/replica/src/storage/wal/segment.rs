@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
 
+use kuberaft_core::raft::HardState;
+use kuberaft_types::types::{LogIndex, LogPosition};
+
 use super::format::{HEADER_BLOCK_BYTES, SegmentHeader};
-use crate::raft::HardState;
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files};
-use crate::types::{LogIndex, LogPosition};
 
 /// Begin of the name of a segment that is made ready, not yet complete. The rest is the sequence number that it
 /// was begun for: one that is late must not write into the next one's file.

@@ -2,11 +2,10 @@
 
 use kuberaft_core::kv::internal::{StateRecord, StateView};
 use kuberaft_core::raft::{Entry, HardState, LogInput, Snapshot};
-use kuberaft_replica::replica::LogOutput;
-use kuberaft_replica::replica::snapshot::ReceivedSnapshot;
+use kuberaft_replica::parts::LogOutput;
+use kuberaft_replica::parts::snapshot::ReceivedSnapshot;
 use kuberaft_replica::storage::Checkpoint;
-use kuberaft_replica::storage::internal::{CheckpointStore, StagingArea};
-use kuberaft_replica::storage::state::internal::SledStagingArea;
+use kuberaft_replica::storage::state::{CheckpointStore, SledStagingArea, StagingArea};
 use kuberaft_types::types::{IoId, LogIndex, NodeId, StagedId};
 
 use super::{Model, Node, recorder};

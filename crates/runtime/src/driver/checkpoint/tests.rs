@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crossbeam_channel::unbounded;
 use kuberaft_core::kv::internal::{StateMachine, StateRecord, stored_bytes};
 use kuberaft_core::kv::{Condition, Row, Store, Txn};
-use kuberaft_replica::storage::internal::OpenedData;
+use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir};
 use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, Term};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv;
 use kuberaft_core::kv::internal::{SubmitResult, ValueCache};
-use kuberaft_replica::replica::archive::{ArchivePage, StateStamp};
+use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
 use kuberaft_types::types::{LogIndex, Revision};
 use tokio::sync::oneshot;
 
@@ -113,7 +113,7 @@ impl Handle {
         &self,
         take: impl Fn(kv::internal::CompactedHistory) + Send + Sync + 'static,
     ) {
-        kuberaft_replica::replica::internal::on_compacted_history(&self.store, Box::new(take));
+        self.store.on_compacted_history(Box::new(take));
     }
 
     /// The last entry that is applied. The status shows it only after the core's next turn.

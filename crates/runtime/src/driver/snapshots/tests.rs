@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use crossbeam_channel::bounded;
 use kuberaft_core::raft::Event;
 use kuberaft_replica::storage::DataDir;
-use kuberaft_replica::storage::internal::OpenedData;
+use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, Term};
 

@@ -18,7 +18,7 @@ use kuberaft_core::membership::{
     InitialMember, Intent, JoinPolicy, Local, RemovedBy, Standing,
 };
 use kuberaft_core::raft::{Append, Configuration, Entry, Member, Message, Payload, Signal};
-use kuberaft_replica::replica::snapshot::{Receive, SnapshotOutcome};
+use kuberaft_replica::parts::snapshot::{Receive, SnapshotOutcome};
 use kuberaft_types::types::{
     ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, Term,
 };

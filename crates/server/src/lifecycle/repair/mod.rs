@@ -12,11 +12,10 @@ use kuberaft_core::internal::{
     Diagnosis, DiskFault, EarlierStarts, Loss, RepairKind, RepairPlan, RepairRecord,
 };
 use kuberaft_replica::storage::StorageError;
-use kuberaft_replica::storage::data_dir::internal::{
+use kuberaft_replica::storage::data_dir::{
     DamageSigns, Examination, examine, is_read_error, is_state_error, record_repairs, recorded_repairs,
     takes_new_files,
 };
-use kuberaft_replica::storage::internal::disk_fault;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_runtime::driver::{ReplicaFailure, unix_ms};
 use kuberaft_types::internal::Backoff;
@@ -203,7 +202,7 @@ impl Listening {
                     blocking(move || data.discard_state()).await?;
                 }
                 let fault =
-                    if let RepairCause::Unreadable(error) = &cause { disk_fault(error) } else { None };
+                    if let RepairCause::Unreadable(error) = &cause { error.disk_fault() } else { None };
                 return Ok(Some(Stateless { fault }));
             }
             RepairPlan::GiveUp(guard) => Some(guard.to_string()),

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use kuberaft_core::internal::{
     RepairAction, RepairCase, RepairGuard, RepairKind, RepairRecord, Treatment, TreatmentStep,
 };
-use kuberaft_replica::storage::data_dir::internal::DamagedData;
+use kuberaft_replica::storage::data_dir::DamagedData;
 use kuberaft_replica::storage::space::free_bytes;
 use kuberaft_runtime::driver;
 use kuberaft_runtime::driver::unix_ms;

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use kuberaft_core::internal::{DiskBudget, Errand, News, RoomMeasure};
 use kuberaft_node::service::Service;
-use kuberaft_replica::storage::data_dir::internal::{record_notes, record_repairs, state_bytes, works_again};
+use kuberaft_replica::storage::data_dir::{record_notes, record_repairs, state_bytes, works_again};
 use kuberaft_replica::storage::files::OsFiles;
-use kuberaft_replica::storage::internal::closed_segment_bytes;
 use kuberaft_replica::storage::space::free_bytes;
-use kuberaft_replica::storage::{StorageError, kept_aside};
+use kuberaft_replica::storage::{StorageError, closed_segment_bytes, kept_aside};
 use kuberaft_runtime::driver::{Change, Handle, SupervisedReplica};
 use kuberaft_types::internal::Finding;
 use kuberaft_types::types::NodeId;

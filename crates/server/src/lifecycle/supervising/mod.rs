@@ -13,7 +13,7 @@ use kuberaft_core::internal::{
 };
 use kuberaft_core::kv::internal::ValuePeers;
 use kuberaft_replica::storage::StorageError;
-use kuberaft_replica::storage::data_dir::internal::{is_state_error, recorded_notes, recorded_repairs};
+use kuberaft_replica::storage::data_dir::{is_state_error, recorded_notes, recorded_repairs};
 use kuberaft_runtime::driver;
 use kuberaft_runtime::driver::{Handle, ReplicaFailure, SupervisedReplica, replica_facts};
 use kuberaft_runtime::supervision::Spawned;

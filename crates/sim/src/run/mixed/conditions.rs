@@ -7,7 +7,7 @@ use kuberaft_core::internal::Stage;
 use kuberaft_core::kv::{Action, Compare, CompareTarget, Keys, Relation, Txn};
 use kuberaft_core::raft::internal::ReserveLeft;
 use kuberaft_core::raft::{Change, NewMember};
-use kuberaft_replica::replica::turn::Request;
+use kuberaft_replica::parts::turn::Request;
 use kuberaft_types::types::{Condition, Instant, LeaseId, NodeId, RequestId};
 
 use super::{COLD_KEYS, MixedPhase, cold};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kuberaft_core::kv::internal::ClockPeriod;
 use kuberaft_core::raft::Configuration;
-use kuberaft_replica::replica::snapshot::file::About;
+use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
 
 use super::*;

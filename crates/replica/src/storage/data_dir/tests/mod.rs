@@ -3,14 +3,15 @@
 mod remade;
 
 use bytes::Bytes;
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::raft::{Entry, HardState, Payload};
+use kuberaft_types::types::{IoId, LeaseId, LogIndex, LogPosition, LogTime, Revision, RowRevision, Term};
 
 use super::*;
-use crate::kv::Row;
-use crate::kv::internal::StateRecord;
-use crate::raft::{Entry, HardState, Payload};
+use crate::storage::state::{CheckpointStore, StagingArea};
 use crate::storage::wal::Rules;
-use crate::storage::{Checkpoint, CheckpointStore, StagingArea, inspect};
-use crate::types::{IoId, LeaseId, LogIndex, LogPosition, LogTime, Revision, RowRevision, Term};
+use crate::storage::{Checkpoint, inspect};
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
 const OPTIONS: Options = Options { segment_bytes: 64 << 10, rules: Rules::SOUND };

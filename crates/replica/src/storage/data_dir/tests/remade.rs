@@ -1,8 +1,8 @@
 //! Data made again from a state, in place of what was there.
 
 use super::*;
-use crate::storage::internal::NewState;
-use crate::storage::{CheckpointStore, Fit, check_fit};
+use crate::storage::state::CheckpointStore;
+use crate::storage::{Fit, check_fit};
 
 const NEW_CLUSTER: ClusterId = ClusterId(0xc2);
 

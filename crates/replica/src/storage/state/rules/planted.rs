@@ -1,10 +1,11 @@
 //! The rules of the state on disk with a bug that is chosen when the program runs.
 
+use kuberaft_core::kv::Row;
+use kuberaft_core::plant::Planted;
+use kuberaft_core::plant::internal::StatePlant;
+use kuberaft_types::types::LogPosition;
+
 use super::sound;
-use crate::kv::Row;
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
-use crate::types::LogPosition;
 
 /// The sound rules but for one bug, or none.
 #[derive(Clone, Copy, Debug, Default)]

@@ -10,6 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kuberaft_core::kv::View;
+use kuberaft_core::kv::internal::{
+    COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StateView, StoredBytes, ValueCache, row_estimate,
+};
+use kuberaft_types::types::{FeatureLevel, LogPosition, RowRevision};
+
 use self::reclaim::Reclaim;
 use self::repair::SledPart;
 use super::blocks::DecodeRecord;
@@ -22,13 +28,9 @@ use super::values::BlockItem;
 use super::{
     Checkpoint, CheckpointStore, Contents, CurrentGeneration, DiskPressure, LiveState, Recorded, StagingArea,
 };
-use crate::kv::View;
-use crate::kv::internal::{COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StateView, row_estimate};
-use crate::kv::internal::{StoredBytes, ValueCache};
 use crate::storage::StorageError;
 use crate::storage::data_dir::{raise_value_layout, value_layout};
 use crate::storage::files::OsFiles;
-use crate::types::{FeatureLevel, LogPosition, RowRevision};
 
 const CURRENT: &str = "current";
 /// Dead records in sled's blocks that are not worth a rewrite, in bytes.
@@ -241,7 +243,6 @@ impl SledStore {
     }
 
     /// Has large values leave the memory. Call it before the state is loaded.
-    #[doc(hidden)]
     pub fn cache_values(&self, cache_bytes: usize) {
         self.generation.values.files.set_cache(ValueCache::new(cache_bytes, super::values::VALUE_BYTES_MIN));
     }

@@ -7,6 +7,7 @@
 use std::sync::atomic::Ordering;
 
 use kuberaft_core::internal::DiskBudget;
+use kuberaft_types::types::{LogPosition, RowRevision};
 
 use super::planning::{Planning, RoundPlan};
 use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, layout_of, sled_bytes_max};
@@ -22,7 +23,6 @@ use crate::storage::state::value_files::{Collection, FILE_BYTES, ValueFiles};
 use crate::storage::state::values::VALUE_BYTES_MIN;
 use crate::storage::state::{CheckpointStore, DiskPressure, LiveState, Recorded};
 use crate::storage::wal::Options;
-use crate::types::{LogPosition, RowRevision};
 
 /// A round leaves this much free for the log and for checkpoints, or an eighth of a smaller reserve.
 const UNTOUCHED_BYTES: u64 = 12 << 20;

@@ -61,7 +61,6 @@ impl SledStore {
     }
 
     /// Returns the number of its generation, if this is a stand-in. That follows the number of the state whose place it holds.
-    #[doc(hidden)]
     #[must_use]
     pub fn stand_in_number(&self) -> Option<u64> {
         self.home.as_ref().map(|_| self.generation.number)

@@ -5,18 +5,18 @@ use std::fs;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use kuberaft_core::kv::internal::{
+    COMPRESSION_LEVEL, RELEASE_LEVEL, StateMachine, StateView, compress_entry, decode_entry,
+    release_previous, stored_bytes,
+};
+use kuberaft_core::kv::{Action, Command, Condition, Keys, Op, Store, Txn};
+use kuberaft_core::random::Random;
+use kuberaft_types::types::FeatureLevel;
 
 use super::crash::after_a_crash;
 use super::values::of_format;
 use super::*;
-use crate::kv::internal::{
-    COMPRESSION_LEVEL, RELEASE_LEVEL, StateMachine, StateView, compress_entry, decode_entry,
-    release_previous, stored_bytes,
-};
-use crate::kv::{Action, Command, Condition, Keys, Op, Store, Txn};
-use crate::random::Random;
 use crate::storage::state::database::at_flush;
-use crate::types::FeatureLevel;
 
 const FILE_BYTES: u64 = 64 << 10;
 const VALUE_BYTES: usize = 2_000;

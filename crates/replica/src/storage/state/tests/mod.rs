@@ -8,13 +8,14 @@ mod values;
 use std::fs::File;
 use std::path::Path;
 
+use kuberaft_core::kv::internal::{StateRecord, StoredBytes};
+use kuberaft_core::kv::{Remembered, Row, TxnResult};
+use kuberaft_core::raft::Member;
+use kuberaft_types::types::{LeaseId, NodeId, RowRevision, Session, Term};
+
 use super::database::has_blobs;
 use super::*;
-use crate::kv::internal::{StateRecord, StoredBytes};
-use crate::kv::{Remembered, Row, TxnResult};
-use crate::raft::Member;
 use crate::storage::{StorageError, sync_file_range};
-use crate::types::{LeaseId, NodeId, RowRevision, Session, Term};
 
 fn row(revision: u64, bytes: usize) -> StateRecord {
     let value: Vec<u8> = (0..bytes).map(|i| u8::try_from((i * 31 + bytes) % 253).unwrap()).collect();

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
 
 use super::*;
-use crate::storage::state::internal::{SledPart, scrub_sled};
+use crate::storage::state::{SledPart, scrub_sled};
 
 #[test]
 fn checkpoints_during_a_scrub_are_no_damage() {

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use kuberaft_types::types::FeatureLevel;
 use serde_json::{Value, json};
 
 use super::crash::after_a_crash;
 use super::*;
 use crate::storage::state::database::at_flush;
-use crate::types::FeatureLevel;
 
 pub(super) fn of_format(format: u32) -> (tempfile::TempDir, SledStore) {
     let directory = temporary();

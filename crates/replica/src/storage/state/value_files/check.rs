@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use kuberaft_core::kv::internal::ValueHome;
+use kuberaft_types::types::RowRevision;
+
 use super::group::OpenFile;
 use super::{ListedFile, ValueDirectory, ValueFiles};
-use crate::kv::internal::ValueHome;
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files};
 use crate::storage::wal::Pacer;
-use crate::types::RowRevision;
 
 /// What the read of one index costs the disk, about.
 const INDEX_READ_BYTES: usize = 16 << 10;

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use kuberaft_core::internal::RepairKind;
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::{Caching, ExpandedBytes, expanded_len, load_rows, stored_len};
+use kuberaft_types::types::RowRevision;
 
 use super::ValueFiles;
 use super::group::{ENTRY_BYTES, FileWriter};
-use crate::kv::Row;
-use crate::kv::internal::{Caching, ExpandedBytes, expanded_len, load_rows, stored_len};
 use crate::storage::StorageError;
 use crate::storage::files::Files;
-use crate::types::RowRevision;
 
 /// What one piece copies: some milliseconds, which is how long it may hold up the log's flush.
 const PIECE_BYTES: u64 = 512 << 10;

@@ -17,14 +17,14 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use crc32c::{crc32c, crc32c_append};
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::{LARGE_VALUE_BYTES, ValueHome, stored_value};
+use kuberaft_types::types::{Revision, RowRevision};
 
 use super::{ListedFile, ValueDirectory};
-use crate::kv::Row;
-use crate::kv::internal::{LARGE_VALUE_BYTES, ValueHome, stored_value};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
 use crate::storage::state::database::reserve;
-use crate::types::{Revision, RowRevision};
 
 const HEAD_BYTES: usize = 8;
 pub(super) const ENTRY_BYTES: usize = 16;

@@ -32,23 +32,22 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use serde::{Deserialize, Serialize};
-
 pub use check::FileCheck;
 pub use collection::{Collection, CollectionPiece};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) use group::decode_index;
+use kuberaft_core::kv::Row;
+use kuberaft_core::kv::internal::{Caching, ValueCache, ValueHome, load_rows};
+use kuberaft_types::types::RowRevision;
 pub use plan::CollectionGoal;
 pub use reader::{Located, ValueReader};
+use serde::{Deserialize, Serialize};
 pub use survey::{CollectionPlan, SurveyedFiles};
 
 use self::group::{FileWriter, OpenFile};
 use super::values::RowStub;
-use crate::kv::Row;
-use crate::kv::internal::{Caching, ValueCache, ValueHome, load_rows};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files, OsFiles};
-use crate::types::RowRevision;
 
 /// The directory of the value files, in `data`.
 pub(super) const DIRECTORY: &str = "values";

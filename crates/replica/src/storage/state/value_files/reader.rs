@@ -6,13 +6,14 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use kuberaft_core::kv::internal::{NOWHERE, StateRecord, compressed_stub};
+use kuberaft_types::types::{Revision, RowRevision};
+
 use super::group::{IndexEntry, OpenFile};
 use super::{ListedFile, ValueDirectory, ValueFiles};
-use crate::kv::internal::{NOWHERE, StateRecord, compressed_stub};
 use crate::storage::StorageError;
 use crate::storage::files::{File, Files};
 use crate::storage::state::values::{BlockItem, RowStub};
-use crate::types::{Revision, RowRevision};
 
 /// Two values that are at most this far apart are read at once.
 const GAP_BYTES_MAX: u64 = 32 << 10;

@@ -6,12 +6,13 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use kuberaft_core::kv::Row;
+use kuberaft_types::types::RowRevision;
+
 use super::collection::{Collection, CopyJob, copied_bytes};
 use super::plan::{CollectionGoal, FileUse, plan};
 use super::{ListedFile, ValueFiles};
-use crate::kv::Row;
 use crate::storage::files::Files;
-use crate::types::RowRevision;
 
 /// The value files as of one checkpoint.
 pub struct SurveyedFiles {

@@ -4,13 +4,14 @@
 use std::io;
 use std::ops::Deref;
 
+use kuberaft_core::plant::{Plant, Planted};
+use kuberaft_core::raft::HardState;
+use kuberaft_types::types::{LogIndex, LogPosition};
+
 use super::sound;
-use crate::plant::{Plant, Planted};
-use crate::raft::HardState;
 use crate::storage::files::File;
 use crate::storage::wal::PendingAppend;
 use crate::storage::wal::format::{RecordContent, SegmentHeader};
-use crate::types::{LogIndex, LogPosition};
 
 const SOUND: sound::Rules = sound::Rules::SOUND;
 

@@ -3,12 +3,13 @@
 
 use std::io;
 
-use crate::plant::Planted;
-use crate::raft::{AppendEntries, HardState};
+use kuberaft_core::plant::Planted;
+use kuberaft_core::raft::{AppendEntries, HardState};
+use kuberaft_types::types::{LogIndex, LogPosition};
+
 use crate::storage::files::File;
 use crate::storage::wal::PendingAppend;
 use crate::storage::wal::format::{RecordContent, SegmentHeader};
-use crate::types::{LogIndex, LogPosition};
 
 /// The rules of a correct log. A value, so that options can carry other ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use kuberaft_core::raft::{Entry, HardState};
+use kuberaft_core::random::Random;
+use kuberaft_types::types::{LogIndex, LogPosition, LogTime, NodeId, Term};
+
 use super::memory::{Content, DiskOperation, MemoryDisk, MemoryFiles, put};
 use super::{OWNER, all, append, command, directory, zeros};
-use crate::raft::{Entry, HardState};
-use crate::random::Random;
 use crate::storage::wal::{Options, RecoveredLog, Rules, Wal};
-use crate::types::{LogIndex, LogPosition, LogTime, NodeId, Term};
 
 const SMALL: Options = Options { segment_bytes: 16 << 10, rules: Rules::SOUND };
 

@@ -2,11 +2,12 @@
 
 use std::fmt::Write as _;
 
+use kuberaft_types::types::GroupId;
+
 use super::*;
 use crate::storage::wal::format::{
     ParsedRecord, RecordContent, any_record_behind, encode_record, find_record, record_length,
 };
-use crate::types::GroupId;
 
 /// A segment of format 3: offsets and bytes in hexadecimal. What is not shown is zero.
 const FORMAT_3: &str = include_str!("format_3.txt");

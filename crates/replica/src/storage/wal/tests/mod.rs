@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_core::raft::{Configuration, Member, Payload};
+use kuberaft_types::types::{IoId, LogTime, Session, Term};
 
 use self::memory::MemoryFiles;
 use super::*;
-use crate::raft::{Configuration, Member, Payload};
-use crate::types::{IoId, LogTime, Session, Term};
 
 const OWNER: Owner = Owner { node_id: NodeId(0x1234_5678_9abc_def0), cluster_id: ClusterId(77) };
 const SEGMENT: Options = Options { segment_bytes: 24 << 10, rules: Rules::SOUND };

@@ -3,7 +3,6 @@
 use super::*;
 use crate::storage::Checkpoint;
 use crate::storage::wal::salvage::salvage_log;
-use crate::storage::wal::scrub::segment_checks;
 
 /// Returns whether the damage was repaired. `None` if a start does not mind it.
 fn salvaged(files: &MemoryFiles, entries: &[Entry], covered: usize) -> Option<bool> {
@@ -43,7 +42,7 @@ fn a_running_log_finds_damage_in_its_open_segment_and_leaves_it_behind() {
     let mut wal = open(&files).unwrap().0;
     let failures = |wal: &Wal<_>| {
         let mut pace = |_| std::ops::ControlFlow::Continue(());
-        segment_checks(wal).iter().filter(|check| check.run(Some(&mut pace)).is_err()).count()
+        wal.segment_checks().iter().filter(|check| check.run(Some(&mut pace)).is_err()).count()
     };
     assert_eq!(failures(&wal), 0);
     files.change(&segment::name(wal.active().sequence), |content| content[4200] ^= 1);
