@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 
 use clap::{Arg, ArgMatches, Command};
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 
 use super::arguments::{definition, leading_flag, match_arguments, without_empty_variables};
 

@@ -432,7 +432,7 @@ mod tests {
     #[test]
     fn the_version_has_the_feature_level_and_the_documented_formats() {
         let numbers: Vec<_> = VERSION.lines().filter_map(|line| Some(line.split_once(": ")?.1)).collect();
-        assert_eq!(numbers[0], kuberaft_core::raft::FEATURE_LEVEL.0.to_string());
+        assert_eq!(numbers[0], kuberaft_core::consensus::FEATURE_LEVEL.0.to_string());
         let row = format!("| {}, this version | Format {} |", numbers[0], numbers[1..].join(" | Format "));
         let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/compatibility.md"));
         assert!(page.unwrap().contains(&row), "{row}");
@@ -563,7 +563,7 @@ mod tests {
         check("kuberaft debug verify", "<DIR>");
         check("kuberaft chaos watch --pods kv", "--headless <HOST>");
         check("kuberaft chaos watch --endpoints a=b", "expected host:port");
-        let possible = kuberaft_core::plant::Planted::POSSIBLE;
+        let possible = kuberaft_types::internal::Planted::POSSIBLE;
         let unknown = if possible { "the bugs are vote-not-persisted" } else { "--features planted-bugs" };
         check("kuberaft scenario election-1 --plant no-such-bug", unknown);
         check("kuberaft sim --plant no-such-bug", unknown);

@@ -10,8 +10,8 @@ use kuberaft_client::client::ClientError;
 use kuberaft_client::client::wire::{KeyEntry, Text};
 use kuberaft_client::input;
 use kuberaft_client::types::{LeaseId, Revision};
-use kuberaft_core::kv::internal::WallTime;
 use kuberaft_core::kv::{Keys, RangeRequest, Row, View};
+use kuberaft_core::wall_time::WallTime;
 
 use super::CliError;
 use super::client::{ClientFlags, block_on};

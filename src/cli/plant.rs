@@ -1,6 +1,6 @@
 //! Naming a planted bug on the command line.
 
-use kuberaft_core::plant::{Plant, Planted};
+use kuberaft_types::internal::{Plant, Planted};
 
 /// The bug of this name, if this program can plant it.
 pub(super) fn parse_plant(text: &str) -> Result<Plant, String> {

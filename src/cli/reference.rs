@@ -9,7 +9,7 @@ use std::path::Path;
 use clap::{Arg, Command, CommandFactory};
 use indicatif::HumanCount;
 use kuberaft_client::client::wire::TTL_SECONDS_MAX;
-use kuberaft_core::kv::internal::{OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, tenant_leases_max};
+use kuberaft_core::kv::{OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, tenant_leases_max};
 use kuberaft_node::service::LEASE_SECONDS_MAX;
 
 use super::Cli;
@@ -159,7 +159,7 @@ fn limits() -> String {
     for (resource, maximum) in [
         ("Lease TTL in seconds, HTTP API", TTL_SECONDS_MAX),
         ("Lease TTL in seconds, etcd API", LEASE_SECONDS_MAX),
-        ("Members, including learners", kuberaft_core::raft::MEMBERS_MAX as u64),
+        ("Members, including learners", kuberaft_raft::MEMBERS_MAX as u64),
         ("Password, in bytes", kuberaft_client::types::Password::BYTES_MAX as u64),
         ("Idempotency key, in bytes", kuberaft_client::types::IdempotencyKey::BYTES_MAX as u64),
         (

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use kuberaft_core::internal::{RepairStep, RolloutRepair};
+use kuberaft_core::supervisor::{RepairStep, RolloutRepair};
 use kuberaft_server::config::Span;
 use kuberaft_server::k8s::{Release, repair_rollout};
 use tokio::time::{Instant, sleep};

@@ -3,10 +3,9 @@
 use std::fmt::Write;
 
 use clap::Args;
-use kuberaft_core::plant::{Plant, Planted};
 use kuberaft_sim::scenario::story::{NodeState, Step, StepKind, Story};
 use kuberaft_sim::scenario::{SCENARIOS, Scenario};
-use kuberaft_types::internal::{Column, Table};
+use kuberaft_types::internal::{Column, Plant, Planted, Table};
 
 use super::output::Format;
 use super::plant::parse_plant;

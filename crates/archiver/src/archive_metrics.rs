@@ -13,7 +13,7 @@ use hyper::service::service_fn;
 use hyper::{Response, header};
 use hyper_util::rt::TokioIo;
 use kuberaft_backup::ArchiverEvent;
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_types::internal::Backoff;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};

@@ -8,8 +8,8 @@ use futures_util::future::LocalBoxFuture;
 use kuberaft_backup::{ArchiveSchedule, Archiver, ArchiverEvent, Keyring, RestorableWindow};
 use kuberaft_client::client::Endpoint;
 use kuberaft_client::types::{ClusterId, LogIndex};
-use kuberaft_core::internal::ArchiveId;
-use kuberaft_core::kv::internal::CLOCK_TOLERANCE;
+use kuberaft_core::bulletin::ArchiveId;
+use kuberaft_core::wall_time::CLOCK_TOLERANCE;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

@@ -14,7 +14,7 @@ use kuberaft_backup::{
 };
 use kuberaft_client::client::Endpoint;
 use kuberaft_client::types::LogIndex;
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::{ArchivePage, PageHead};
 use kuberaft_replica::parts::snapshot::file::About;
 use tokio::time::timeout;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kuberaft_backup::{ArchiverEvent, EtcdSnapshot, RestoreNotice};
 use kuberaft_client::client::Endpoint;
 use kuberaft_client::types::Revision;
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::snapshot::file::About;
 
 /// Receives progress and notices, from any thread.

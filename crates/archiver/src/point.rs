@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kuberaft_backup::{
     FoundState, Keyring, PointError, ReplayedState, RestoreContext, RestoreError, RestoreNotice, RestorePoint,
 };
-use kuberaft_core::kv::internal::{WallTime, time_of_revision};
 use kuberaft_core::kv::{Row, View};
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::{Replay, ReplayGoal};
 
 use crate::error::ReadError;
@@ -51,7 +51,7 @@ impl StoredState<'_> {
             FoundState::Backup(name) => Restorable::File(place.join(&name)),
             FoundState::Replayed(state) => {
                 let view = &state.replayed.cut.view;
-                let made = time_of_revision(view, view.revision());
+                let made = view.time_of_revision(view.revision());
                 self.observer.notice(ArchiveNotice::Replayed {
                     revision: view.revision(),
                     made,

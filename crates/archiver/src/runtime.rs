@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use kuberaft_backup::ArchiveClock;
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use tokio::sync::oneshot;
 
 use crate::error::StoreError;

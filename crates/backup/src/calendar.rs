@@ -1,7 +1,7 @@
 //! Unix times as dates, for the names of backups and for messages.
 
 use jiff::Timestamp;
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 
 /// A moment, as `2026-01-31 12:00:00 UTC`.
 #[must_use]

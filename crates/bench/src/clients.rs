@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use kuberaft_client::tls::is_misunderstanding;
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use tokio::runtime;
 use tokio::task::{JoinSet, LocalSet};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 
 /// What befalls the victims.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,10 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_core::random::Random;
 use kuberaft_sim::linearizability;
 use kuberaft_sim::linearizability::{Call, CallOutcome, Operation, Reason, Returned};
-use kuberaft_types::internal::Backoff;
+use kuberaft_types::internal::{Backoff, Random};
 use kuberaft_types::types::{Condition, Instant, Revision};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};

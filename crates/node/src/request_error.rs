@@ -4,8 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use kuberaft_core::kv::access::AccessError;
-use kuberaft_core::kv::internal::SubmitError;
-use kuberaft_core::kv::{RevisionError, TxnError};
+use kuberaft_core::kv::{RevisionError, SubmitError, TxnError};
 use kuberaft_core::membership::{AdminError, AdminReason};
 use kuberaft_runtime::driver::{Refusal, RefusalReason, WriteOutcome};
 

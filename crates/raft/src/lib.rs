@@ -135,9 +135,7 @@ pub use kuberaft_types::types::WriteOutcome;
 
 pub use self::interface::change::{AdminRefusal, Change, NewMember};
 pub use self::interface::check::{NUMBER_MAX, Unfit};
-pub use self::interface::configuration::{
-    Configuration, FEATURE_LEVEL, IndexedConfigurations, MEMBERS_MAX, Member,
-};
+pub use self::interface::configuration::{Configuration, IndexedConfigurations, MEMBERS_MAX, Member};
 pub use self::interface::entry::{Entry, EntryKind, HardState, Payload, PayloadError};
 pub use self::interface::event::{
     AppendEntries, ApplyInput, Committed, Effect, Event, HaltReason, LogInput, Proposal, Refusal,

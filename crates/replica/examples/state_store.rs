@@ -11,10 +11,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{StateMachine, StateView};
+use kuberaft_core::consensus::raft_settings;
 use kuberaft_core::kv::{Action, Condition, Store, Txn};
-use kuberaft_core::raft;
-use kuberaft_core::raft::{AppendEntries, Entry, HardState, Payload};
+use kuberaft_raft::{AppendEntries, Entry, HardState, Payload};
 use kuberaft_replica::parts::recovery::{StoredReplica, recover};
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::state::CheckpointStore;
@@ -154,7 +153,7 @@ fn start(directory: &Path, keys: u64, value_bytes: u64) -> Result<(), Box<dyn Er
         let OpenedData { lock: _lock, wal, recovered: found, state, .. } = OpenedData::of(data)?;
         let parts = started.elapsed();
         let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
-        let replica = recover(disk, raft::Settings::default(), 1, kuberaft_types::types::Instant(0))?;
+        let replica = recover(disk, raft_settings(), 1, kuberaft_types::types::Instant(0))?;
         println!(
             "start {:.2?}: directory {opened:.2?}, log and state opened {:.2?}, {} keys restored {:.2?}",
             started.elapsed(),
@@ -176,7 +175,7 @@ fn rewrite(directory: &Path, rows: u64, keys: u64) -> Result<(), Box<dyn Error>>
             let numbers = (from..rows.min(from + CHECKPOINT_ROWS)).map(|number| number % keys);
             checkpoints.push(writer.checkpoint(&mut state, numbers, 128)?);
             largest = largest.max(state.size_bytes()?);
-            if !rewriting && state.needs_rewrite(kuberaft_core::kv::internal::stored_bytes(&writer.store))? {
+            if !rewriting && state.needs_rewrite(writer.store.stored_bytes())? {
                 let records = Box::new(writer.store.view().state_records());
                 state.begin_rewrite(state.checkpoint().applied, records)?;
                 rewriting = true;

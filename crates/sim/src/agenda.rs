@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use bytes::Bytes;
-use kuberaft_core::raft::Message;
+use kuberaft_raft::Message;
 use kuberaft_types::types::{Instant, LogPosition, NodeId, RequestId};
 
 use crate::churn::Ask;

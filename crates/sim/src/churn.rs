@@ -10,11 +10,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use kuberaft_core::membership::Standing;
-use kuberaft_core::plant::Plant;
-use kuberaft_core::raft::{AdminRefusal, Change, Configuration, NewMember, RoleName};
-use kuberaft_core::random::Random;
+use kuberaft_raft::{AdminRefusal, Change, Configuration, NewMember, RoleName};
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_replica::storage::wal::{Owner, Wal};
+use kuberaft_types::internal::{Plant, Random};
 use kuberaft_types::types::{LogIndex, NodeId, RequestId};
 
 use crate::agenda::SimEvent;

@@ -6,10 +6,11 @@ use std::fmt;
 use bytes::Bytes;
 use kuberaft_core::kv;
 use kuberaft_core::kv::access::AccessError;
-use kuberaft_core::kv::internal::{SubmitError, SubmitResult};
-use kuberaft_core::kv::{Action, Command, Keys, Op, OpResult, RangeRequest, TxnResult};
-use kuberaft_core::raft::{Refusal, WriteOutcome};
-use kuberaft_core::random::Random;
+use kuberaft_core::kv::{
+    Action, Command, Keys, Op, OpResult, RangeRequest, SubmitError, SubmitResult, TxnResult,
+};
+use kuberaft_raft::{Refusal, WriteOutcome};
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{LogIndex, Revision};
 
 use crate::workload::{ClientWorkload, Drawing, Seen};

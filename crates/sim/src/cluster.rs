@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::WallTime;
 use kuberaft_core::membership::founding_record;
-use kuberaft_core::raft::{AppendEntries, Configuration, Entry, Member, RoleName, Status};
-use kuberaft_core::random::Random;
+use kuberaft_core::wall_time::WallTime;
+use kuberaft_raft::{AppendEntries, Configuration, Entry, Member, RoleName, Status};
 use kuberaft_replica::storage::wal::{Options, Owner, Wal};
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{ClusterId, Instant, LogIndex, NodeId, Session};
 
 use crate::agenda::{Agenda, SimEvent};

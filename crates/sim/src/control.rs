@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kuberaft_core::kv::Txn;
-use kuberaft_core::raft::RoleName;
+use kuberaft_raft::RoleName;
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_types::types::{Condition, Instant};
 

@@ -12,11 +12,10 @@ use kuberaft_core::membership::{
     InitialCluster, InitialMember, Intent, Invitation, JoinPolicy, Local, Permission, Round, Standing,
     founding_record, latch, silent_before_replaced,
 };
-use kuberaft_core::plant::Plant;
-use kuberaft_core::raft::Status;
-use kuberaft_core::random::Random;
+use kuberaft_raft::Status;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::wal::{Owner, Wal};
+use kuberaft_types::internal::{Plant, Random};
 use kuberaft_types::types::{ClusterId, Instant, NodeId};
 
 use crate::agenda::SimEvent;

@@ -50,8 +50,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
-    use kuberaft_core::plant::internal::StatePlant;
-    use kuberaft_core::plant::{AccessPlant, Plant, Planted};
+    use kuberaft_types::internal::{AccessPlant, Plant, Planted, StatePlant};
 
     use super::*;
     use crate::lies::WireCodec;

@@ -4,8 +4,8 @@
 //! an acknowledgement that nothing supports, a log that differs from one receiver to the next. [`Lie::is_survivable`]
 //! tells them apart. Of the others nothing may be lost; no lie at all may make a node panic.
 
-use kuberaft_core::raft::{Append, Message, Payload, Promise, Signal};
-use kuberaft_core::random::Random;
+use kuberaft_raft::{Append, Message, Payload, Promise, Signal};
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::LogPosition;
 
 /// Further than anything in a run, and nearer than what is refused for its size alone.

@@ -3,9 +3,7 @@
 use std::path::Path;
 
 use kuberaft_core::kv::View;
-use kuberaft_core::kv::internal::StateView;
-use kuberaft_core::raft;
-use kuberaft_core::raft::HardState;
+use kuberaft_raft::HardState;
 use kuberaft_replica::parts::recovery::{RecoveryError, StoredReplica, recover};
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::{Owner, RecoveredLog, Wal};
@@ -154,9 +152,10 @@ impl Cluster {
             .inspect(|cache| cache.repairs.enable(self.setup.planted()));
         let disk = StoredReplica { node_id, wal, found, state };
         // A run that is recorded for an archive spends its time on that instead.
-        let settings = raft::Settings { self_checks: self.applied_log.is_none(), ..self.raft_settings(node) };
+        let settings =
+            kuberaft_raft::Settings { self_checks: self.applied_log.is_none(), ..self.raft_settings(node) };
         let mut recovered = recover(disk, settings, seed, now)?;
-        if raft::internal::before_log(recovered.core.raft()).index > before.index && !begins_anew {
+        if kuberaft_raft::internal::before_log(recovered.core.raft()).index > before.index && !begins_anew {
             // The replay has dropped entries, which it does only behind a durable checkpoint.
             self.machines[node].state.begin(self.now, self.now);
         }
@@ -210,7 +209,9 @@ impl Cluster {
     pub(super) fn note_refused(&mut self, node: usize, peer: kuberaft_types::types::NodeId) {
         let machine = &mut self.machines[node];
         if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
-            process.dispatcher.inform(machine.clock.local(self.now), raft::internal::Input::Refused(peer));
+            process
+                .dispatcher
+                .inform(machine.clock.local(self.now), kuberaft_raft::internal::Input::Refused(peer));
             self.wake(node);
         }
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kuberaft_core::kv::internal::proposed_bytes;
-use kuberaft_core::raft::{Configuration, Entry, HardState, IndexedConfigurations, Payload};
+use kuberaft_core::wall_time::proposed_bytes;
+use kuberaft_raft::{Configuration, Entry, HardState, IndexedConfigurations, Payload};
 use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition, LogTime, Term};
 
 /// An entry, as far as two logs are compared.

@@ -1,8 +1,8 @@
 //! What kind of network a seed has in addition to its faults: mostly a usual one, else slow links, or links that fail in
 //! one direction only and stay so.
 
-use kuberaft_core::raft;
-use kuberaft_core::random::Random;
+use kuberaft_core::consensus::raft_settings;
+use kuberaft_types::internal::Random;
 
 use crate::network::NetworkTraits;
 use crate::setup::Setup;
@@ -51,7 +51,7 @@ impl Mix {
 
     /// Changes what a cluster of so many nodes is made of.
     pub(super) fn shape(self, nodes: usize, setup: &mut Setup) {
-        let standard = raft::Settings::default();
+        let standard = raft_settings();
         match self {
             Self::Usual | Self::Liar => return,
             Self::SlowLinks(ms) => {

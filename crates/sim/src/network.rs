@@ -1,6 +1,6 @@
 //! The network between nodes: delay, loss, duplication, reordering, and links cut one way or both.
 
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::Instant;
 
 /// TCP's shortest retransmission timeout, in microseconds.

@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_core::internal::WitnessedTime;
 use kuberaft_core::kv;
 use kuberaft_core::kv::access::{Need, Principal, Right};
-use kuberaft_core::kv::internal::{StateMachine, StateRecord, SubmitError, SubmitResult, WallTime};
 use kuberaft_core::kv::{
-    Delivery, LeaseTimer, OpResult, RangeRequest, RevisionError, TxnResult, WatchHub, WatcherId,
+    Delivery, LeaseTimer, OpResult, RangeRequest, RevisionError, StateRecord, SubmitError, SubmitResult,
+    TxnResult, WatchHub, WatcherId,
 };
-use kuberaft_core::raft::{ApplyInput, Event, LogInput, Raft};
-use kuberaft_core::random::Random;
+use kuberaft_core::supervisor::WitnessedTime;
+use kuberaft_core::wall_time::WallTime;
+use kuberaft_raft::{ApplyInput, Event, LogInput, Raft};
 use kuberaft_replica::parts::recovery::RecoveredReplica;
 use kuberaft_replica::parts::snapshot::{Cut, Shelf};
 pub(super) use kuberaft_replica::parts::turn::Completion;
@@ -25,6 +25,7 @@ use kuberaft_replica::parts::{
     RetentionSettings, SharedStore, StartSettings, StoreGuard, start_replica,
 };
 use kuberaft_replica::storage::{Checkpoint, StorageError};
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{Instant, LogIndex, NodeId, ProposalId, RequestId};
 
 use crate::clients::{Reply, Token};

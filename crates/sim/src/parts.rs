@@ -3,10 +3,11 @@
 
 use std::path::Path;
 
-use kuberaft_core::internal::{Halt, Stage};
-use kuberaft_core::kv::internal::WallTime;
-use kuberaft_core::raft::internal::Input;
-use kuberaft_core::raft::{ApplyInput, Event, HaltReason, LogInput, Message, Observation, RoleName, Signal};
+use kuberaft_core::health::Stage;
+use kuberaft_core::supervisor::Halt;
+use kuberaft_core::wall_time::WallTime;
+use kuberaft_raft::internal::Input;
+use kuberaft_raft::{ApplyInput, Event, HaltReason, LogInput, Message, Observation, RoleName, Signal};
 use kuberaft_replica::parts::turn::{End, Task};
 use kuberaft_types::types::{Instant, LogIndex, NodeId};
 

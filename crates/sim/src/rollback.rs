@@ -16,13 +16,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::membership::internal::{Lineage, Testimony, on_call, on_start};
-use kuberaft_core::raft::internal::Promised;
-use kuberaft_core::raft::{Message, Status};
-use kuberaft_core::random::Random;
+use kuberaft_core::membership::{Lineage, Testimony, on_call, on_start};
+use kuberaft_raft::internal::Promised;
+use kuberaft_raft::{Message, Status};
 use kuberaft_replica::parts::Core;
 use kuberaft_replica::storage::files::{File, Files};
 use kuberaft_replica::storage::state::CheckpointStore;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{Instant, LogIndex, NodeId};
 
 use crate::agenda::SimEvent;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use kuberaft_core::consensus::raft_settings;
 use kuberaft_core::kv::access::ACCESS_LEVEL;
-use kuberaft_core::plant::Planted;
-use kuberaft_core::raft;
-use kuberaft_core::random::Random;
 use kuberaft_replica::parts::turn::Credits;
+use kuberaft_types::internal::{Planted, Random};
 use kuberaft_types::types::FeatureLevel;
 
 use crate::disk::DiskTraits;
@@ -31,7 +30,7 @@ pub struct Setup {
     /// Clients that watch.
     pub watchers: usize,
     /// The core's settings, the same on all nodes.
-    pub raft: raft::Settings,
+    pub raft: kuberaft_raft::Settings,
     /// Size of the log's segments.
     pub segment_bytes: u32,
     /// Speed of disks.
@@ -97,7 +96,7 @@ impl Setup {
         if let Some(level) = self.level {
             level
         } else if !self.founds && Random::new(self.seed, 72).chance(500) {
-            kuberaft_core::raft::FEATURE_LEVEL
+            kuberaft_core::consensus::FEATURE_LEVEL
         } else if self.has_tenants {
             ACCESS_LEVEL
         } else {
@@ -120,7 +119,7 @@ impl Setup {
             churn: None,
             clients: 0,
             watchers: 0,
-            raft: raft::Settings::default(),
+            raft: raft_settings(),
             segment_bytes: 256 << 10,
             disk: DiskTraits::default(),
             network: NetworkTraits::default(),
@@ -268,7 +267,7 @@ fn draw_members(random: &mut Random, nodes: usize, founds: bool) -> MemberPlan {
 }
 
 /// What is kept of the log, and how reads are served.
-fn draw_snapshots(random: &mut Random, settings: &mut raft::Settings) {
+fn draw_snapshots(random: &mut Random, settings: &mut kuberaft_raft::Settings) {
     settings.trailing_entries = random.pick(&[0, 5, 50, 500, 10_000]);
     settings.transfer_log_entries_max = random.pick(&[10, 1000, 1_000_000]);
     settings.disk_stall_timeout = Duration::from_millis(random.pick(&[300, 1000, 3000]));
@@ -278,15 +277,15 @@ fn draw_snapshots(random: &mut Random, settings: &mut raft::Settings) {
     }
 }
 
-fn draw_raft(random: &mut Random) -> raft::Settings {
+fn draw_raft(random: &mut Random) -> kuberaft_raft::Settings {
     let (heartbeat, election) = random.pick(&[(60, 300), (60, 300), (30, 150), (100, 1000), (150, 300)]);
     let is_tight = random.chance(400);
-    let mut settings = raft::Settings {
+    let mut settings = kuberaft_raft::Settings {
         heartbeat_interval: Duration::from_millis(heartbeat),
         election_timeout: Duration::from_millis(election),
         pre_vote: random.chance(750),
         check_quorum: random.chance(750),
-        ..raft::Settings::default()
+        ..raft_settings()
     };
     if is_tight {
         settings.batch_entries = random.pick(&[1, 4, 256]);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::PoisonError;
 
-use kuberaft_core::internal::Stage;
-use kuberaft_core::raft::{Event, RoleName};
+use kuberaft_core::health::Stage;
+use kuberaft_raft::{Event, RoleName};
 use kuberaft_replica::parts::snapshot::{Chunk, Cut, Header, Receiving, Sending, SnapshotRefused};
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::types::{Instant, LogPosition, NodeId};

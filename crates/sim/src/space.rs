@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::PoisonError;
 
-use kuberaft_core::internal::RoomMeasure;
-use kuberaft_core::raft::internal::Advice;
+use kuberaft_core::supervisor::RoomMeasure;
+use kuberaft_raft::internal::Advice;
 use kuberaft_replica::parts::{Circumstances, DiskMeasurement, DiskVerdict};
 use kuberaft_replica::storage::closed_segment_bytes;
 use kuberaft_replica::storage::state::CheckpointStore;

@@ -11,16 +11,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, mem};
 
-use kuberaft_core::internal::RepairKind;
-use kuberaft_core::kv::internal::{StateRecord, StateView, StoredBytes, ValueCache};
-use kuberaft_core::kv::{Row, View};
-use kuberaft_core::plant::Planted;
-use kuberaft_core::random::Random;
+use kuberaft_core::health::RepairKind;
+use kuberaft_core::kv::{Row, StateRecord, StoredBytes, ValueCache, View};
 use kuberaft_replica::storage::state::{
     BlockItem, CheckpointStore, Collection, CollectionPlan, DiskPressure, Garbage, LiveState, Located,
     RecordedFile, RowStub, StagingArea, StateBytes, StateRules, Survey, ValueFiles, is_covered,
 };
 use kuberaft_replica::storage::{Checkpoint, StorageError};
+use kuberaft_types::internal::{Planted, Random};
 use kuberaft_types::types::{Instant, LogPosition, RowRevision};
 
 use self::volume::Volume;

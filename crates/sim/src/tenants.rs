@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_core::kv::access::{AccessChange, Permission, Principal, ROOT, Rights};
-use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, compress_entry};
-use kuberaft_core::kv::{Keys, Submission, Work};
-use kuberaft_core::random::Random;
+use kuberaft_core::kv::{COMPRESSION_LEVEL, Keys, Submission, Work, compress_entry};
 use kuberaft_replica::parts::turn::Request;
+use kuberaft_types::internal::Random;
 
 use crate::agenda::SimEvent;
 use crate::clients::{ClientCall, Token};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kuberaft_core::plant::Planted;
-use kuberaft_core::raft::Observation;
+use kuberaft_raft::Observation;
+use kuberaft_types::internal::Planted;
 use kuberaft_types::types::Instant;
 
 use crate::clients::Ending;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use kuberaft_core::raft::{Entry, HardState, Message, Observation, Promise, Refusal, RoleName, Signal};
+use kuberaft_raft::{Entry, HardState, Message, Observation, Promise, Refusal, RoleName, Signal};
 use kuberaft_types::types::{Instant, LogIndex, LogPosition, NodeId, Term};
 
 use crate::clients::{ClientCall, Ending};

@@ -6,7 +6,7 @@ use std::mem;
 use bytes::Bytes;
 use kuberaft_core::kv::access::Need;
 use kuberaft_core::kv::{Keys, RowChange, WatcherId};
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{Instant, Revision};
 
 use crate::agenda::SimEvent;

@@ -8,7 +8,7 @@ use kuberaft_core::kv::{
     Action, Command, Compare, CompareTarget, Condition, Filter, IdempotencyKey, Keys, Op, OpResult, Ops,
     RangeRequest, Relation, Sort, SortBy, Txn, TxnLimits, TxnResult,
 };
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{LeaseId, Revision};
 
 use crate::clients::ClientCall;

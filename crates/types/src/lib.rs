@@ -1,7 +1,6 @@
 //! What every kuberaft crate shares: identifiers, terms, indexes and revisions.
 
 mod backoff;
-mod framing;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzz_input;
@@ -18,7 +17,6 @@ mod wall_time;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::backoff::Backoff;
-    pub use crate::framing::{BOUNDED, COMPRESSED, PREFIX_BYTES, TIMED, command_bytes, without_prefixes};
     pub use crate::health::{Finding, HealthReport, Severity};
     pub use crate::key_group::{key_group, text_bytes};
     pub use crate::plant::internal::StatePlant;

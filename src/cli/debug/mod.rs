@@ -6,7 +6,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use kuberaft_core::raft::HardState;
+use kuberaft_raft::HardState;
 use kuberaft_replica::storage::inspect;
 use kuberaft_replica::storage::wal::LogRecord;
 
@@ -149,7 +149,7 @@ mod tests {
     use bytes::Bytes;
     use kuberaft_client::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
     use kuberaft_core::kv::{Command, Condition, IdempotencyKey, Txn};
-    use kuberaft_core::raft::{AppendEntries, Entry, Payload};
+    use kuberaft_raft::{AppendEntries, Entry, Payload};
     use kuberaft_replica::storage::DataDir;
     use kuberaft_replica::storage::wal::{Options, StoredEntry};
 

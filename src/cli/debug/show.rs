@@ -6,7 +6,7 @@ use kuberaft_client::client::wire::Text;
 use kuberaft_client::types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
 use kuberaft_core::kv::access::Principal;
 use kuberaft_core::kv::{Action, Command, Compare, CompareTarget, Keys, Op, Relation, Submission, Txn, Work};
-use kuberaft_core::raft::{Configuration, EntryKind, HardState, Payload};
+use kuberaft_raft::{Configuration, EntryKind, HardState, Payload};
 use kuberaft_replica::storage::inspect::DataDirReport;
 use kuberaft_replica::storage::wal::{Inspected, LogRecord, StoredEntry};
 use kuberaft_replica::storage::{AuditRecord, Cause};

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use kuberaft_core::plant::Planted;
 use kuberaft_runtime::transport;
 use kuberaft_server::config::Span;
 use kuberaft_sim::faults::FaultKind;
@@ -17,6 +16,7 @@ use kuberaft_sim::lies::WireCodec;
 use kuberaft_sim::mix::Mix;
 use kuberaft_sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
 use kuberaft_sim::{run_archive, run_damage, run_follow, run_kubernetes, run_mixed, run_sick};
+use kuberaft_types::internal::Planted;
 
 use super::list::{CommaSeparated, list};
 use super::{CliError, file, plant, print};
@@ -379,7 +379,7 @@ fn command_options(plan: &RunPlan) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
-    use kuberaft_core::plant::Plant;
+    use kuberaft_types::internal::Plant;
 
     use super::*;
 

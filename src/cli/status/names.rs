@@ -7,7 +7,7 @@ use std::time::Duration;
 use indicatif::{BinaryBytes, HumanCount};
 use kuberaft_client::client::internal::{ExposedClient, Exposure, StatusExtras, top};
 use kuberaft_client::client::wire::QuotaEntry;
-use kuberaft_core::internal::FindingCode;
+use kuberaft_core::health::FindingCode;
 use kuberaft_core::kv::access::nears_limit;
 use serde::Serialize;
 use tokio::time::timeout;

@@ -9,7 +9,7 @@ use kuberaft_core::membership::{
     AdminFuture, AdminRequest, Administrator, Bootstrap, BootstrapRecord, Entrance, Formed, InitialCluster,
     InitialMember, JoinPolicy, Local, RemovedBy, Standing,
 };
-use kuberaft_core::raft::Configuration;
+use kuberaft_raft::Configuration;
 use kuberaft_replica::parts::snapshot::{Chunk, Header, Receive, SnapshotRefused};
 use kuberaft_runtime::supervision::Tasks;
 use kuberaft_runtime::transport;

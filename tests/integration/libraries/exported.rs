@@ -32,10 +32,10 @@ mod tls {
 mod raft {
     use kuberaft_raft::{
         AdminRefusal, Append, AppendEntries, ApplyInput, Change, Committed, Configuration, Effect, Entry,
-        EntryKind, Event, FEATURE_LEVEL, ForwardAnswer, HaltReason, HardState, IndexedConfigurations,
-        LatestTerms, LogInput, MEMBERS_MAX, Member, Message, MessageSize, MessageSummary, NUMBER_MAX,
-        NewMember, Observation, Payload, PayloadError, PeerStatus, Promise, Proposal, Raft, RecoveredState,
-        Refusal, RefusalReason, RoleName, Rules, STATE_DIGESTS_MAX, Settings, SettingsError, Signal,
-        Snapshot, Status, Unfit, VoteAnswer, VoteRequest, WriteOutcome, types,
+        EntryKind, Event, ForwardAnswer, HaltReason, HardState, IndexedConfigurations, LatestTerms, LogInput,
+        MEMBERS_MAX, Member, Message, MessageSize, MessageSummary, NUMBER_MAX, NewMember, Observation,
+        Payload, PayloadError, PeerStatus, Promise, Proposal, Raft, RecoveredState, Refusal, RefusalReason,
+        RoleName, Rules, STATE_DIGESTS_MAX, Settings, SettingsError, Signal, Snapshot, Status, Unfit,
+        VoteAnswer, VoteRequest, WriteOutcome, types,
     };
 }

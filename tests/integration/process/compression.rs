@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kuberaft_client::client::Consistency;
 use kuberaft_client::types::FeatureLevel;
-use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_core::consensus::FEATURE_LEVEL;
 use serde_json::{Value, json};
 
 use super::archive::{archived, archiver};

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_core::consensus::FEATURE_LEVEL;
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, until};

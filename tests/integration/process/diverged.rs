@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use kuberaft_client::types::IoId;
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::{StateRecord, StateView};
-use kuberaft_core::raft::AppendEntries;
+use kuberaft_core::kv::{Row, StateRecord};
+use kuberaft_raft::AppendEntries;
 use kuberaft_replica::parts::recovery::{StoredReplica, survivor};
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::state::StagingArea;

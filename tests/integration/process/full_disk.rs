@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use kuberaft_client::types::{ClusterId, LeaseId, LogIndex, LogPosition, Revision, RowRevision, Term};
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::kv::{Row, StateRecord};
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::space::free_bytes;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStagingArea, SledStore, StagingArea};

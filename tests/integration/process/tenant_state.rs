@@ -4,7 +4,7 @@ use std::fs;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
-use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_core::consensus::FEATURE_LEVEL;
 use ring::hmac;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::env;
 use std::process::Command;
 
 use kuberaft_client::types::FeatureLevel;
-use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_core::consensus::FEATURE_LEVEL;
 
 use super::access::{check_tenants, declare_tenants};
 use super::archive::{archived, archiver, start_archiver_at};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{LogIndex, Revision};
 

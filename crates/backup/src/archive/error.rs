@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_types::types::{LogIndex, Revision};
 
 use super::ports::StoreFailure;

@@ -16,8 +16,8 @@
 //! A heartbeat has no entries, so `first` is `last + 1`. Its name ends in `.alive`, and its content means nothing.
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{ClockPeriod, WallTime};
-use kuberaft_core::raft::NUMBER_MAX;
+use kuberaft_core::wall_time::{ClockPeriod, WallTime};
+use kuberaft_raft::NUMBER_MAX;
 use kuberaft_replica::parts::archive::{ArchiveError, ArchivePage};
 use kuberaft_types::types::{ClusterId, LogIndex, Revision};
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::LocalBoxStream;
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::{ArchivePage, Replay, ReplayGoal};
 use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, LogIndex};

@@ -5,8 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use crc32c::crc32c_append;
 use kuberaft_core::kv::access::{Access, Role, User};
-use kuberaft_core::kv::internal::{OwnerRecord, StateRecord, StateView, empty_rows, whole_records};
-use kuberaft_core::kv::{LeaseRecord, Row, View};
+use kuberaft_core::kv::{LeaseRecord, OwnerRecord, Row, StateRecord, View, whole_records};
 use kuberaft_replica::parts::snapshot::file::Save;
 use kuberaft_types::types::Revision;
 use prost::Message;
@@ -48,7 +47,7 @@ pub fn write_etcd_snapshot(save: Save, take: &mut dyn FnMut(Bytes) -> ControlFlo
     // etcd takes its revision from the last row, and a restore has raised ours beyond that. `etcdutl` marks a raised revision
     // with an empty row, too.
     let last = rows.last().map_or(Revision::EMPTY_STORE, Row::mod_revision).max(view.compact_revision());
-    let mut empty = empty_rows(view.access()).to_vec();
+    let mut empty = view.access().empty_rows().to_vec();
     empty.extend(Some(view.revision()).filter(|raised| *raised > last && empty.last() != Some(raised)));
     // Each row is released as it is sent, so a slow client holds less and less of a state that has moved on.
     drop(view);

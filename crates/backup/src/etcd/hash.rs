@@ -2,7 +2,6 @@
 //! migration can be checked.
 
 use crc32c::crc32c_append;
-use kuberaft_core::kv::internal::{compacted_rows_at, empty_rows};
 use kuberaft_core::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
 use kuberaft_types::types::Revision;
 
@@ -33,14 +32,14 @@ fn hash_through(view: &View, at: Revision, keeps_deletion: bool) -> Result<u32, 
     let all_keys = RangeRequest { at, count_only: true, ..RangeRequest::new(Keys::prefix(b"")) };
     // To etcd, the empty rows are versions of one key that is never deleted. So a compaction leaves only the last.
     let mut empty: Vec<Revision> =
-        empty_rows(view.access()).iter().copied().filter(|row| *row <= at).collect();
+        view.access().empty_rows().iter().copied().filter(|row| *row <= at).collect();
     let last = empty.last().copied();
     empty.retain(|row| *row > compacted || Some(*row) == last);
     let mut base = Vec::new();
     if compacted > Revision(0) {
-        base = compacted_rows_at(view, at)?;
+        base = view.compacted_rows_at(at)?;
         if base.is_empty() && empty.is_empty() && !keeps_deletion && view.range(&all_keys)?.count == 0 {
-            base = compacted_rows_at(view, compacted)?;
+            base = view.compacted_rows_at(compacted)?;
         }
     }
     let later =

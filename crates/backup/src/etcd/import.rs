@@ -6,11 +6,11 @@ use std::fs::File;
 use std::io::{self, PipeReader, Read};
 use std::path::Path;
 
+use kuberaft_core::consensus::FEATURE_LEVEL;
 use kuberaft_core::kv::access::Access;
 use kuberaft_core::kv::follow::seeded;
-use kuberaft_core::kv::internal::{AccessRecord, StateMachine, StateRecord, with_etcd_remains};
-use kuberaft_core::kv::{LeaseRecord, Row, Store, View};
-use kuberaft_core::raft::{Configuration, FEATURE_LEVEL, Snapshot};
+use kuberaft_core::kv::{AccessRecord, LeaseRecord, Row, StateRecord, Store, View};
+use kuberaft_raft::{Configuration, Snapshot};
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_replica::parts::snapshot::file::{About, FileError, Save};
 use kuberaft_replica::storage::state::Scratch;
@@ -285,7 +285,7 @@ fn read(bolt: &Bolt, scratch: Option<&Path>) -> Result<(View, Option<About>), Fi
     // kuberaft's own file has one more empty row if its revision was raised, but only its extras say which ones it hashes.
     let access = match access {
         Some(access) => access,
-        None => with_etcd_remains(users::read(bolt)?, empty_rows, fences(bolt)?),
+        None => users::read(bolt)?.with_etcd_remains(empty_rows, fences(bolt)?),
     };
     if access != Access::default() {
         let record = AccessRecord::new(&access, FIRST.index)

@@ -1,7 +1,6 @@
 //! What a sound etcd may hold and kuberaft cannot: very large values, and very long keys.
 
-use kuberaft_core::kv::internal::{StateMachine, StateRecord, StateView};
-use kuberaft_core::kv::{Row, RowChange, Store, View};
+use kuberaft_core::kv::{Row, RowChange, StateRecord, Store, View};
 use kuberaft_replica::parts::snapshot::CHUNK_BYTES_MAX;
 use kuberaft_types::internal::shown_key;
 

@@ -2,7 +2,6 @@
 
 use std::io::Read as _;
 
-use kuberaft_core::kv::internal::StateMachine;
 use kuberaft_core::kv::{Action, Condition, Keys, RangeRequest, Row, Store, Txn};
 use kuberaft_replica::parts::snapshot::file::SnapshotReader;
 use kuberaft_types::types::{LogIndex, LogTime, Revision};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
+use kuberaft_core::kv::AbridgedRevision;
 use kuberaft_core::kv::follow::{FollowChange, FollowFault, MirroredRevision};
-use kuberaft_core::kv::internal::AbridgedRevision;
 
 use super::ports::{Call, FollowEvent, FollowHost, FollowSource};
 use super::{FollowError, FollowTask, Round, pacing, source_revision};

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use kuberaft_core::kv::View;
 use kuberaft_core::kv::access::Access;
 use kuberaft_core::kv::follow::{FollowChange, FollowState, MirroredRevision};
-use kuberaft_core::kv::internal::AbridgedRevision;
+use kuberaft_core::kv::{AbridgedRevision, View};
 use kuberaft_types::types::{ClusterId, LeaseId, Revision};
 
 use super::{FollowBug, FollowError, FollowTask};

@@ -11,9 +11,9 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kuberaft_core::kv::internal::OldFences;
+use kuberaft_core::kv::OldFences;
 use kuberaft_core::membership::{Refounding, RefoundingSource, first_revision, refound};
-use kuberaft_core::raft::Snapshot;
+use kuberaft_raft::Snapshot;
 use kuberaft_replica::parts::snapshot::file::{About, SnapshotReader, Totals};
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{AuditRecord, Cause, Checkpoint, Lock, NewData, Place, Remake};
@@ -111,12 +111,12 @@ impl<'a> OpenBackup<'a> {
         let failed = |error| RestoreError::file(file, error);
         let about = reader.about().clone();
         let needed = about.configuration.feature_level;
-        if !kuberaft_core::internal::is_supported(needed) {
+        if !kuberaft_core::bulletin::is_supported(needed) {
             let why = format!(
                 "snapshot {} needs feature level {needed}, and this version supports {}: restore it with a newer version, or \
                  choose a backup from before the upgrade was finalized",
                 file.display(),
-                kuberaft_core::raft::FEATURE_LEVEL
+                kuberaft_core::consensus::FEATURE_LEVEL
             );
             return Err(io::Error::new(io::ErrorKind::Unsupported, why).into());
         }

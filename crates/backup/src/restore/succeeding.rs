@@ -1,10 +1,9 @@
 //! Adapts the old cluster's state while it is written for the new one: its tokens, its fences, and its last revision.
 
 use kuberaft_core::kv::access::ACCESS_LEVEL;
-use kuberaft_core::kv::internal::{
-    AccessRecord, ClockReading, OldFences, StateRecord, TIME_LEVEL, TimeMark, WallTime, without_logins,
-};
+use kuberaft_core::kv::{AccessRecord, OldFences, StateRecord, TimeMark, without_logins};
 use kuberaft_core::membership::Refounding;
+use kuberaft_core::wall_time::{ClockReading, TIME_LEVEL, WallTime};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::state::StagingArea;
 use kuberaft_types::types::{LogIndex, LogTime, Revision};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kuberaft_core::kv::internal::{OldFences, StateRecord, StateView, whole_records};
+use kuberaft_core::kv::{OldFences, StateRecord, whole_records};
 use kuberaft_core::membership::Refounding;
 use kuberaft_replica::parts::recovery::Survivor;
 use kuberaft_replica::storage::state::StagingArea;

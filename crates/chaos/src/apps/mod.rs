@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_client::store::{Error, Session, Store};
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_types::types::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use super::is_plausible;
-use crate::types::LogIndex;
 
 /// An archiver that has not reported for a week counts as retired. That outlasts a long weekend.
 const RETIRED_AFTER_MS: u64 = 7 * 24 * 3_600_000;

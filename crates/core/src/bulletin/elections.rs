@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_types::types::Term;
 use serde::{Deserialize, Serialize};
-
-use crate::types::Term;
 
 /// Elections that are kept in full. Each is two series of metrics at every member.
 const LATEST_MAX: usize = 16;

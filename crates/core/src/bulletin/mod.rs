@@ -15,6 +15,9 @@ mod window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_raft::Configuration;
+use kuberaft_raft::internal::{ElectionCause, Succession};
+use kuberaft_types::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use self::archivers::Archivers;
@@ -23,10 +26,7 @@ pub use self::elections::{Election, Elections};
 pub use self::window::{Finalization, TEST_LEVEL, is_supported, permitted_level};
 use self::window::{WindowClock, WindowPeer, WindowReport};
 use crate::health::{MemberConditions, Vitals};
-use crate::raft::Configuration;
-use crate::raft::internal::{ElectionCause, Succession};
 use crate::supervisor::RepairNews;
-use crate::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After an election, until the members agree on it.

@@ -1,8 +1,9 @@
 //! Three boards that exchange their bulletins through restarts, lost volumes and rollbacks.
 
+use kuberaft_raft::Member;
+use kuberaft_types::internal::Random;
+
 use super::*;
-use crate::raft::Member;
-use crate::random::Random;
 
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = Duration::from_hours(24);

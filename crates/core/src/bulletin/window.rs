@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use kuberaft_types::types::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
-use crate::raft::FEATURE_LEVEL;
-use crate::types::FeatureLevel;
+use crate::consensus::FEATURE_LEVEL;
 
 /// Above every real level, and without features of its own. Tests of upgrades give it to `--feature-level`.
 pub const TEST_LEVEL: FeatureLevel = FeatureLevel(1000);

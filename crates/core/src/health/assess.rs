@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_raft::Configuration;
 use kuberaft_types::internal::{Finding, HealthReport, Severity};
+use kuberaft_types::types::{NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{FindingCode, naming};
 use super::vitals::Vitals;
-use crate::membership::internal::{MemberSilence, SilenceCause};
-use crate::raft::Configuration;
-use crate::types::{NodeId, Term};
+use crate::membership::{MemberSilence, SilenceCause};
 
 /// A daily backup may fail once.
 const BACKUP_AGE_MAX: Duration = Duration::from_hours(48);

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuberaft_types::types::NodeId;
+
 use super::series::WINDOW;
 use super::vitals::{Ailment, Stage, Vitals};
-use crate::types::NodeId;
 
 /// A slow member takes this many times as long as a majority of the voters.
 pub(crate) const SLOW_FACTOR: u32 = 5;

@@ -3,15 +3,15 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use kuberaft_raft::internal::LeaderRank;
+use kuberaft_types::internal::{Planted, StatePlant};
+use kuberaft_types::types::{Instant, NodeId};
+
 use super::diagnosis::{Comparison, SLOW_FACTOR};
 use super::monitor::MonitorInput;
 use super::pause::TransferPause;
 use super::vitals::{Ailment, ReadService, Stage, Vitals};
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
-use crate::raft::internal::LeaderRank;
 use crate::supervisor::Sacrifice;
-use crate::types::{Instant, NodeId};
 
 /// An attempt holds up writes, so this doubles with every second one that fails. On a lossy link, the first few often do.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -6,8 +6,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use kuberaft_types::types::Instant;
+
 use super::series::{WINDOW, millis};
-use crate::types::Instant;
 
 /// With so much unsent, the sender waits for the link, and not the other way round.
 const BACKLOG_BYTES: u32 = 16 << 10;

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_raft::{Configuration, Settings};
+use kuberaft_types::internal::{Planted, Random};
+use kuberaft_types::types::{Instant, LogIndex, NodeId, Term};
+
 use super::diagnosis::{Comparison, SLOW_FACTOR, SlowScore};
 use super::hand_over::HandOverPolicy;
 use super::links::{LinkTraffic, TrafficHistory};
@@ -10,11 +14,7 @@ use super::ousting::{LeaderLink, OustingPolicy};
 use super::series::{RoundSpan, Series, WINDOW, millis};
 use super::timer::StageSample;
 use super::vitals::{Ailment, DISK_STAGES, LinkVitals, ReadService, Stage, StageVitals, Vitals};
-use crate::plant::Planted;
-use crate::raft::{Configuration, Settings};
-use crate::random::Random;
 use crate::supervisor::{Fitness, PROBE_INTERVAL, Sacrifice};
-use crate::types::{Instant, LogIndex, NodeId, Term};
 
 /// Between rounds, plus up to [`ALERT_INTERVAL`]. Regular rounds could fall into step with a CPU throttle, and never see it.
 const CALM_INTERVAL: Duration = Duration::from_millis(900);

@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use kuberaft_raft::Settings;
+use kuberaft_types::types::{Instant, NodeId, Term};
+
 use super::monitor::MonitorInput;
-use crate::raft::Settings;
 use crate::supervisor::PROBE_INTERVAL;
-use crate::types::{Instant, NodeId, Term};
 
 /// TCP needs less than this to resend a packet that was lost twice, which happens on any long link.
 const PATIENCE_MIN: Duration = Duration::from_millis(1500);

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
+use kuberaft_types::types::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::series::millis;
-use crate::types::Instant;
 
 /// By the number of unproven transfers. No hour has more than three.
 const HEALTH_PAUSES: [Duration; 4] =

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_raft::Configuration;
+use kuberaft_types::types::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::raft::Configuration;
-use crate::types::NodeId;
 
 const DAY_MS: u64 = 86_400_000;
 /// More than one, because a snapshot keeps the member's votes, and also serves a disk that is merely small.

@@ -3,9 +3,8 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
-use crate::types::Instant;
+use kuberaft_types::internal::{Planted, StatePlant};
+use kuberaft_types::types::Instant;
 
 /// So many bytes count as one more read, so that a disk is not slow because its reads are large.
 const BYTES_PER_READ: u64 = 256 << 10;

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::Not;
 
+use kuberaft_types::types::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::pause::TransferRecord;
-use crate::types::{LogIndex, NodeId};
 
 /// A part of a replica that can stall by itself. Its number is its place in [`Vitals`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,11 +3,12 @@
 //! An estimate is an upper bound and takes logarithmic time. It depends only on the replicated state, never on what a
 //! replica has swept, because apply refuses an entry by it. Changing a weight therefore needs a feature level.
 
+use kuberaft_types::types::{LeaseId, Revision};
+
 use super::range::ranked_bytes;
 use super::{
     Action, Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Row, SortBy, Txn, View, Work,
 };
-use crate::types::{LeaseId, Revision};
 
 /// Work that a thread may do while others wait for it: a few hundred microseconds.
 const BRIEF: u64 = 8_192;

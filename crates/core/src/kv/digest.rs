@@ -2,10 +2,10 @@
 //! platform and release, so that replicas of different builds can be compared.
 
 use bytes::BufMut;
+use kuberaft_types::types::Revision;
 
 use super::codec::{LEASE_BYTES, QUOTA_BYTES, encode_action, encode_lease, encode_outcome, outcome_bytes};
 use super::{Action, LeaseRecord, QuotaRecord, Remembered, StateRecord};
-use crate::types::Revision;
 
 /// Names what is computed here. Another one when a state's digest changes, so that versions side by side do not take
 /// each other's states for different ones.
@@ -111,10 +111,10 @@ pub(super) fn digest_bytes(state: u64, bytes: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use kuberaft_types::types::{LeaseId, LogIndex, LogTime, RowRevision};
 
     use super::*;
     use crate::kv::{Command, Condition, IdempotencyKey, OpResult, Row, Store, Txn, TxnResult};
-    use crate::types::{LeaseId, LogIndex, LogTime, RowRevision};
 
     // Outcomes on disk hold digests of requests, and members of different versions compare digests of their states. If
     // two builds computed different ones, repeated requests would be refused and healthy members would stop. The

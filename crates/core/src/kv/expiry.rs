@@ -10,8 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_types::types::{Instant, LeaseId, LogIndex, NodeId, Term};
+
 use super::{Action, LeaseRecord, View};
-use crate::types::{Instant, LeaseId, LogIndex, NodeId, Term};
 
 /// Most leases that one count looks at, and so the most that one entry ends. Clients' requests wait for both.
 const LEASES_MAX: usize = 200;
@@ -274,9 +275,10 @@ impl DueLeases {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::LogTime;
+
     use super::*;
     use crate::kv::{Command, Store};
-    use crate::types::LogTime;
 
     const LEASE: LeaseId = LeaseId(7);
 

@@ -14,13 +14,13 @@
 //! | entry | 1 version (6), 8 bound, an entry of version 1, 3 or 5 |
 
 use bytes::{BufMut, Bytes};
-use kuberaft_types::internal::{self as framing, BOUNDED, PREFIX_BYTES};
+use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
 
 use super::access::Principal;
 use super::limits::{USER_OUTCOMES_BYTES_FLOOR, evictable_bytes_floor};
 use super::outcomes::OutcomeScope;
 use super::{Command, Store, Submission, Work};
-use crate::types::{FeatureLevel, LogIndex, LogTime};
+use crate::kv::framing::{BOUNDED, PREFIX_BYTES};
 use crate::wall_time::proposed_bytes;
 
 /// From this level on, an entry may have a bound, and evictions keep the floor.
@@ -45,7 +45,7 @@ pub fn bound_of(data: &[u8]) -> Option<LogIndex> {
 
 /// Returns how many bytes an entry's time and bound take.
 pub(super) fn prefix_bytes(data: &[u8]) -> usize {
-    data.len() - framing::without_prefixes(data).len()
+    data.len() - crate::kv::framing::without_prefixes(data).len()
 }
 
 /// Returns the data of an entry without its time and its bound.

@@ -12,8 +12,9 @@
 //! The old cluster may have issued them for writes that are lost. A client that presents one holds a state that this store
 //! never had, and must list again, as after a compaction.
 
+use kuberaft_types::types::Revision;
+
 use super::{Op, RevisionError, Txn, View};
-use crate::types::Revision;
 
 impl View {
     /// Returns the lowest revision from `revision` on that was neither compacted nor skipped by a restore.
@@ -68,10 +69,10 @@ impl View {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use kuberaft_types::types::{LogIndex, LogTime};
 
     use super::*;
     use crate::kv::{Action, Condition, Store, Txn};
-    use crate::types::{LogIndex, LogTime};
 
     fn apply(store: &mut Store, action: impl Into<Action>) {
         store.execute_command(LogIndex(1), LogTime(1), action.into().into(), &mut Vec::new()).unwrap();

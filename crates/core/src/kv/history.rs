@@ -4,11 +4,12 @@ use std::mem;
 use std::ops::{AddAssign, SubAssign};
 use std::sync::Arc;
 
+use kuberaft_types::types::{Revision, RowRevision};
+
 use super::codec::row_bytes;
 use super::digest::digest_bytes;
 use super::tree::{Keyed, Tree};
 use super::{Row, StoreRules};
-use crate::types::{Revision, RowRevision};
 
 /// A change of a key, as a watcher sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +86,6 @@ impl RowChange {
     }
 
     /// The row that has a value: the new one, or for a deletion the previous one. A response replaces a stub there.
-    #[doc(hidden)]
     pub fn valued_row(&mut self) -> Option<&mut Row> {
         if self.row.is_deletion() { self.replaced.as_mut() } else { Some(&mut self.row) }
     }
@@ -279,7 +279,7 @@ impl History {
     }
 
     /// Whether [`History::release_previous`] has something to do.
-    pub(super) fn holds_previous(&self) -> bool {
+    pub(super) fn holds_previous_values(&self) -> bool {
         if self.released == self.compacted {
             return false;
         }
@@ -288,8 +288,8 @@ impl History {
     }
 
     /// Forgets what the keys held before the compact revision changed them, if it changed several. Returns those rows' sum.
-    pub(super) fn release_previous(&mut self) -> RowSum {
-        let (revision, holds_previous) = (self.compacted, self.holds_previous());
+    pub(super) fn release_previous_values(&mut self) -> RowSum {
+        let (revision, holds_previous) = (self.compacted, self.holds_previous_values());
         self.released = revision;
         let mut released = RowSum::default();
         if !holds_previous {

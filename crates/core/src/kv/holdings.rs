@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
 use smallvec::SmallVec;
 
 use super::access::{AccessError, Principal, User};
@@ -17,7 +18,6 @@ use super::outcomes::tables::{OutcomeKind, OutcomeTables, PINNED_LEVEL};
 use super::outcomes::{OutcomeScope, Outcomes, charge_max, charge_of};
 use super::record::{LeaseOwner, OwnerRecord};
 use super::{Action, Lease, Remembered, StateRecord, Store, View};
-use crate::types::{FeatureLevel, LogIndex, LogTime};
 
 /// Who is charged for what a command leaves in the state.
 #[derive(Clone, Copy)]
@@ -41,58 +41,6 @@ pub struct Holding {
     pub limit: u64,
 }
 
-/// Returns the leases that are charged to a tenant.
-#[must_use]
-pub fn leases_of_user(view: &View, user: &Arc<str>) -> Holding {
-    let held = view.leases.count_of(&LeaseOwner { user: Arc::clone(user), is_charged: true });
-    let total = tenant_leases_max(
-        view.quota()
-            .into_iter()
-            .chain(view.memory_quota())
-            .map(|quota| quota.bytes)
-            .min()
-            .unwrap_or(u64::MAX >> 1),
-    );
-    Holding { held, limit: user_share(total, view.leases.charged() - held) }
-}
-
-/// Returns the bytes of a user's outcomes. Expired ones count until the next outcome is added.
-#[must_use]
-pub fn outcomes_of_user(view: &View, user: &str) -> Holding {
-    view.outcomes.share_of(OutcomeScope::of_user(user))
-}
-
-/// Returns the same for the outcomes of its writes without a bound.
-#[must_use]
-pub fn pinned_of_user(view: &View, user: &str) -> Holding {
-    view.outcomes.pinned_share_of(OutcomeScope::of_user(user))
-}
-
-/// Returns whether the next few small writes, up to `time`, record at most a few evictions. With authentication, one write can
-/// record them all, which takes some milliseconds.
-#[must_use]
-pub fn evicts_few(view: &View, time: LogTime) -> bool {
-    const FEW: usize = 64;
-    let outcomes = &view.outcomes;
-    let now = time.max(outcomes.last_time());
-    let expired = |table: &Outcomes| table.count_before(table.end_of_expired(now));
-    !view.access().is_enabled()
-        || (outcomes.charged() + FEW as u64 * OUTCOME_BYTES_MIN <= INHERITED_BYTES_MIN
-            && expired(&outcomes.evictable) + expired(&outcomes.pinned) <= FEW)
-}
-
-/// Returns who granted a lease, if that is recorded.
-#[must_use]
-pub fn user_of_lease(lease: &Lease) -> Option<&str> {
-    lease.owner().map(|owner| &*owner.user)
-}
-
-/// Returns what all leases take of the store's quota.
-#[must_use]
-pub fn lease_bytes(view: &View) -> u64 {
-    view.leases.bytes()
-}
-
 impl View {
     /// Who pays for a command of an authorized principal.
     pub(super) fn payer<'a>(&self, level: FeatureLevel, principal: Option<&'a Principal>) -> Payer<'a> {
@@ -108,7 +56,7 @@ impl View {
 
     pub(super) fn has_room_for_lease(&self, payer: Payer<'_>) -> bool {
         let Payer::Tenant(user) = payer else { return true };
-        let Holding { held, limit } = leases_of_user(self, user);
+        let Holding { held, limit } = self.leases_of_user(user);
         held < limit
     }
 
@@ -159,6 +107,52 @@ impl View {
             excess = excess.saturating_sub(charge);
         }
         Evictions { indexes, makes_room: excess == 0 }
+    }
+
+    /// Returns the leases that are charged to a tenant.
+    #[must_use]
+    pub fn leases_of_user(&self, user: &Arc<str>) -> Holding {
+        let held = self.leases.count_of(&LeaseOwner { user: Arc::clone(user), is_charged: true });
+        let total = tenant_leases_max(
+            self.quota()
+                .into_iter()
+                .chain(self.memory_quota())
+                .map(|quota| quota.bytes)
+                .min()
+                .unwrap_or(u64::MAX >> 1),
+        );
+        Holding { held, limit: user_share(total, self.leases.charged() - held) }
+    }
+
+    /// Returns the bytes of a user's outcomes. Expired ones count until the next outcome is added.
+    #[must_use]
+    pub fn outcomes_of_user(&self, user: &str) -> Holding {
+        self.outcomes.share_of(OutcomeScope::of_user(user))
+    }
+
+    /// Returns the same for the outcomes of its writes without a bound.
+    #[must_use]
+    pub fn pinned_of_user(&self, user: &str) -> Holding {
+        self.outcomes.pinned_share_of(OutcomeScope::of_user(user))
+    }
+
+    /// Returns whether the next few small writes, up to `time`, record at most a few evictions. With authentication, one write can
+    /// record them all, which takes some milliseconds.
+    #[must_use]
+    pub fn evicts_few(&self, time: LogTime) -> bool {
+        const FEW: usize = 64;
+        let outcomes = &self.outcomes;
+        let now = time.max(outcomes.last_time());
+        let expired = |table: &Outcomes| table.count_before(table.end_of_expired(now));
+        !self.access().is_enabled()
+            || (outcomes.charged() + FEW as u64 * OUTCOME_BYTES_MIN <= INHERITED_BYTES_MIN
+                && expired(&outcomes.evictable) + expired(&outcomes.pinned) <= FEW)
+    }
+
+    /// Returns what all leases take of the store's quota.
+    #[must_use]
+    pub fn lease_bytes(&self) -> u64 {
+        self.leases.bytes()
     }
 }
 
@@ -283,3 +277,11 @@ fn forget_before(table: &mut Outcomes, end: LogIndex, changes: &mut Vec<StateRec
 
 #[cfg(test)]
 mod tests;
+
+impl Lease {
+    /// Returns who granted a lease, if that is recorded.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        self.owner().map(|owner| &*owner.user)
+    }
+}

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use kuberaft_types::types::{LeaseId, LogIndex};
+
 use super::codec::{LEASE_BYTES, owner_bytes};
 use super::digest::{digest_lease, mix};
 use super::record::{LeaseOwner, OwnerRecord};
 use super::tree::Tree;
 use super::{LeaseRecord, Row, StateRecord};
-use crate::types::{LeaseId, LogIndex};
 
 /// A lease, with its keys.
 #[derive(Clone, Debug)]

@@ -1,8 +1,9 @@
 //! How many leases and idempotency outcomes a user may hold. Apply decides by these numbers, so changing one needs a feature level.
 
+use kuberaft_types::types::FeatureLevel;
+
 use super::codec::LEASE_BYTES;
 use super::outcomes::tables::PINNED_LEVEL;
-use crate::types::FeatureLevel;
 
 /// From this level on, a lease records its user, and these limits hold.
 pub const HOLDINGS_LEVEL: FeatureLevel = FeatureLevel(6);

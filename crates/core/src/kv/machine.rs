@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, LogTime, Revision, RowRevision};
 use smallvec::SmallVec;
 
 use super::access::{AccessError, Growth};
@@ -16,7 +17,6 @@ use super::{
     Action, Answer, Command, Compare, CompareTarget, Keys, LeaseRecord, Op, OpResult, RangeResult,
     Remembered, RevisionError, Row, RowChange, StateRecord, Store, Txn, TxnError, TxnResult, View,
 };
-use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 /// A delete of more keys reports them as one record, and returns them only to a client that has asked.
 const BULK_KEYS_MIN: usize = 1 << 16;
@@ -53,7 +53,7 @@ impl Store {
     ///
     /// # Panics
     /// Entries with idempotency keys whose indexes do not rise.
-    pub(crate) fn execute_command(
+    pub fn execute_command(
         &mut self,
         at: LogIndex,
         time: LogTime,

@@ -10,13 +10,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime, Revision, RowRevision};
 
 use super::digest::mix;
 use super::{
     Action, Answer, Command, CompareTarget, Condition, IdempotencyKey, Keys, Op, Remembered, Row,
     StateRecord, Store, Txn,
 };
-use crate::types::{FeatureLevel, LogIndex, LogTime, Revision, RowRevision};
 
 /// The first byte of a migrated command. What follows is as in version 1 of the encoding.
 pub(super) const MIGRATED: u8 = 0x80;
@@ -26,7 +26,6 @@ const VERSION_END: u64 = 1 << 62;
 
 impl Command {
     /// Encodes a command of an old log, which is applied differently.
-    #[doc(hidden)]
     pub fn encode_migrated(&self) -> Bytes {
         let mut bytes = self.encode().to_vec();
         bytes[0] = MIGRATED;
@@ -45,7 +44,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::execute_command`].
-    pub(crate) fn execute_migrated(
+    pub fn execute_migrated(
         &mut self,
         at: LogIndex,
         time: LogTime,
@@ -111,7 +110,6 @@ impl Remembered {
 }
 
 /// Builds the migrated state from the records of an old checkpoint or backup, and checks them.
-#[doc(hidden)]
 pub struct MigratedState {
     store: Store,
     index: LogIndex,
@@ -122,11 +120,9 @@ pub struct MigratedState {
 
 impl MigratedState {
     /// The level of every configuration in migrated data: earlier programs know neither the entries nor revision 1 of a key.
-    #[doc(hidden)]
     pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(2);
 
     /// Begins the state at `revision`, as of the entry at `index` and `time`. Format 2 counted revisions from 0.
-    #[doc(hidden)]
     #[must_use]
     pub fn new(revision: Revision, index: LogIndex, time: LogTime) -> Self {
         let mut store = Store::at(revision);
@@ -135,7 +131,7 @@ impl MigratedState {
     }
 
     /// Adds the next record, or returns why no old state has it.
-    pub(crate) fn add_record(&mut self, record: StateRecord) -> Result<(), &'static str> {
+    pub fn add_record(&mut self, record: StateRecord) -> Result<(), &'static str> {
         match &record {
             StateRecord::Row(row) => {
                 self.check_row(row)?;
@@ -195,14 +191,12 @@ impl MigratedState {
     }
 
     /// Returns the state, or an error if the rows did not reach its revision.
-    #[doc(hidden)]
     pub fn finish(self) -> Result<Store, &'static str> {
         if self.last_row == self.store.revision() { Ok(self.store) } else { Err("the last row is missing") }
     }
 }
 
 /// Computes the digest that format 2 had for some numbers followed by some byte strings.
-#[doc(hidden)]
 #[must_use]
 pub fn legacy_digest(words: &[u64], parts: &[&[u8]]) -> u64 {
     let state = words.iter().fold(0, |state, word| mix(state ^ word));

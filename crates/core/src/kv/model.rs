@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 use super::codec::{LEASE_BYTES, row_bytes};
 use super::history::RowSum;
@@ -13,7 +14,6 @@ use super::{
     Action, Answer, Command, Compare, CompareTarget, Filter, Keys, LeaseRecord, Op, OpResult, RangeRequest,
     RangeResult, Relation, RevisionError, Row, RowChange, Sort, SortBy, Txn, TxnError, TxnResult,
 };
-use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 /// A store that is slow, and so simple that it is right.
 #[derive(Debug)]
@@ -246,8 +246,8 @@ impl Model {
         (self.compacted, self.released_bytes) = (revision, 0);
     }
 
-    /// As [`release_previous`](super::internal::release_previous). The model keeps the rows, and only stops counting them.
-    pub(super) fn release_previous(&mut self) {
+    /// As [`Store::release_previous`](super::release_previous). The model keeps the rows, and only stops counting them.
+    pub(super) fn release_previous_values(&mut self) {
         let changes = self.changes(self.compacted, self.compacted);
         if changes.len() > 1 && self.released_bytes == 0 {
             let previous = changes

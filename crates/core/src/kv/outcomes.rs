@@ -15,6 +15,7 @@ use std::ops::{AddAssign, SubAssign};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_types::types::{LogIndex, LogTime};
 
 use self::tables::PINNED;
 use super::codec::outcome_bytes;
@@ -22,7 +23,6 @@ use super::digest::{digest_bytes, digest_outcome};
 use super::limits::{NESTED_BYTES, OP_BYTES, OUTCOME_BASE_BYTES, OUTCOME_BYTES_MIN, OUTCOMES_BYTES_MAX};
 use super::tree::{Keyed, Tree};
 use super::{Action, Op, OpResult, Ops, Remembered, Txn, TxnResult};
-use crate::types::{LogIndex, LogTime};
 
 /// How long an outcome counts, in microseconds of the log's clock.
 pub(super) const REMEMBERED_MICROS: u64 = 10 * 60 * 1_000_000;

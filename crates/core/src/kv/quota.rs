@@ -1,11 +1,10 @@
 //! Keeps the state within its quota. This is decided while entries are applied, so all replicas decide the same.
 
+use kuberaft_types::types::{FeatureLevel, LogIndex, Revision};
+
 use super::footprint::{FOOTPRINT_LEVEL, LEASE_BYTES};
 use super::values::LARGE_VALUE_BYTES;
-use super::{QuotaRecord, StateRecord, Store};
-use super::{Row, View};
-use crate::types::FeatureLevel;
-use crate::types::{LogIndex, Revision};
+use super::{QuotaRecord, Row, StateRecord, Store, View};
 
 /// From this level on, a second quota bounds what stays in memory.
 pub const MEMORY_QUOTA_LEVEL: FeatureLevel = FeatureLevel(7);
@@ -19,14 +18,6 @@ pub(super) fn resident_bytes(row: &Row, bytes: usize) -> usize {
     } else {
         bytes
     }
-}
-
-/// Returns whether the state can grow by `bytes` before a quota has it compact its history.
-#[must_use]
-pub fn keeps_history(view: &View, bytes: u64) -> bool {
-    let fits = |quota: Option<QuotaRecord>, used: u64| quota.is_none_or(|quota| used + bytes <= quota.bytes);
-    fits(view.quota(), view.live_bytes() + view.history_bytes())
-        && fits(view.memory_quota(), view.memory_bytes() + view.history_memory_bytes())
 }
 
 impl View {
@@ -57,7 +48,6 @@ impl View {
     }
 
     /// Whether a follower must pause, since it cannot compact by itself. A source with the same quotas holds a tenth more than they.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_outgrown_quota(&self) -> bool {
         let exceeds = |quota: Option<QuotaRecord>, bytes: u64| {
@@ -65,6 +55,15 @@ impl View {
         };
         exceeds(self.quota(), self.live_bytes() + self.history_bytes())
             || exceeds(self.memory_quota(), self.memory_bytes() + self.history_memory_bytes())
+    }
+
+    /// Returns whether the state can grow by `bytes` before a quota has it compact its history.
+    #[must_use]
+    pub fn keeps_history(&self, bytes: u64) -> bool {
+        let fits =
+            |quota: Option<QuotaRecord>, used: u64| quota.is_none_or(|quota| used + bytes <= quota.bytes);
+        fits(self.quota(), self.live_bytes() + self.history_bytes())
+            && fits(self.memory_quota(), self.memory_bytes() + self.history_memory_bytes())
     }
 }
 

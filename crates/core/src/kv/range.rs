@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
+use kuberaft_types::types::{Revision, RowRevision};
+
 use super::history::first_of;
 use super::{Keys, RevisionError, Row, View};
-use crate::types::{Revision, RowRevision};
 
 /// What to read.
 #[derive(Clone, Debug, PartialEq, Eq)]

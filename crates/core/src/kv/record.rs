@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision};
 
 use super::codec::AccessDelta;
 use super::times::TimeMark;
 use super::{AccessRecord, Row, TxnResult};
-use crate::types::{LeaseId, LogIndex, LogTime, Revision};
 
 /// One thing that a checkpoint or a snapshot stores.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -58,9 +58,10 @@ impl Relocation {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
+
     use super::*;
     use crate::kv::{Action, Command, Op, Txn};
-    use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
 
     const KEYS: usize = 2 * STEP_KEYS + 1;
     const LEASE: LeaseId = LeaseId(7);
@@ -75,7 +76,7 @@ mod tests {
             Action::Grant { lease: LEASE, ttl_seconds: 60 },
             txn(old.collect()),
             txn([put("recent".into(), LEASE)].into()),
-            Action::Compact(crate::types::Revision(3)),
+            Action::Compact(kuberaft_types::types::Revision(3)),
         ];
         let mut store = Store::default();
         for (index, action) in (1..).zip(actions) {

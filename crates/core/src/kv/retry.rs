@@ -2,10 +2,11 @@
 //!
 //! An outcome stores no rows, so they come from the history. That changes only the response, and never the state.
 
+use kuberaft_types::types::{Revision, RowRevision};
+
 use super::submission::{SubmitError, SubmitResult};
 use super::txn::SCANNED_MAX;
 use super::{Keys, Op, OpResult, Txn, TxnResult, View};
-use crate::types::{Revision, RowRevision};
 
 impl View {
     /// Completes `remembered`, which is the outcome of `txn`.
@@ -77,9 +78,10 @@ impl PastReader<'_> {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
+
     use super::*;
     use crate::kv::{Action, Command, IdempotencyKey, RangeRequest, RangeResult, Store};
-    use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
 
     fn put(key: &'static str, value: &'static str) -> Op {
         Op::Put { key: key.into(), value: Some(value.into()), lease: Some(LeaseId::NONE) }

@@ -2,9 +2,10 @@
 
 use std::ops::Deref;
 
+use kuberaft_types::types::{FeatureLevel, Revision, RowRevision, StateDigest, Term};
+
 use super::digest::DIGEST_SCHEME;
 use super::{Command, StateRecord, StoreRules, View};
-use crate::types::{FeatureLevel, Revision, RowRevision, StateDigest, Term};
 
 /// The applied state.
 #[derive(Debug)]
@@ -33,7 +34,6 @@ impl Store {
     }
 
     /// A store to try changes of `view` on.
-    #[doc(hidden)]
     #[must_use]
     pub fn copy_of(view: &View) -> Self {
         Self::of(view.clone())
@@ -64,7 +64,7 @@ impl Store {
     ///
     /// # Panics
     /// Records that do not rise, or a row above the store's revision.
-    pub(crate) fn load(&mut self, record: StateRecord) {
+    pub fn load(&mut self, record: StateRecord) {
         match record {
             StateRecord::Row(row) => {
                 let (at, last, revision) = (row.revision(), self.restored, self.revision());

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime, Revision};
+
 use super::access::state::DELTA_LEVEL;
 use super::access::{ACCESS_LEVEL, AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
 use super::codec::AccessDelta;
@@ -12,7 +14,6 @@ use super::outcomes::{OutcomeScope, SCOPED};
 use super::{
     AccessRecord, Action, Command, IdempotencyKey, Keys, StateRecord, Store, TxnError, TxnResult, View,
 };
-use crate::types::{FeatureLevel, LogIndex, LogTime, Revision};
 
 /// The content of a log entry for the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +112,7 @@ impl View {
 
 impl Store {
     /// Applies a submission without a bound.
-    pub(crate) fn execute(
+    pub fn execute(
         &mut self,
         level: FeatureLevel,
         at: LogIndex,

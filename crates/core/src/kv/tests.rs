@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 use super::digest::mix;
 use super::*;
-use crate::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 fn put(key: &str, value: &str, condition: Condition) -> Txn {
     Txn::put(key.to_owned().into(), value.to_owned().into(), condition)

@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
+use kuberaft_types::types::{Condition, FeatureLevel, IdempotencyKey, LeaseId, LogIndex, Revision, Term};
 use smallvec::SmallVec;
 
 use super::{Keys, RangeRequest, RangeResult, RevisionError, Row};
-use crate::types::{Condition, FeatureLevel, IdempotencyKey, LeaseId, LogIndex, Revision, Term};
 
 /// From this feature level on, a transaction is bounded by [`SCANNED_MAX`] instead of [`CHANGES_MAX`].
 pub(super) const SCAN_LIMIT_LEVEL: FeatureLevel = FeatureLevel(2);

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, Revision, RowRevision};
 use smallvec::SmallVec;
 
 use super::access::{InForce, TenantCount};
@@ -14,7 +15,6 @@ use super::times::TimeMarks;
 use super::tree::{Keyed, Put, Tree};
 use super::values::ValueError;
 use super::{Keys, Lease, QuotaRecord, Row, RowChange, StateRecord, StoreRules};
-use crate::types::{FeatureLevel, LeaseId, LogIndex, Revision, RowRevision};
 
 /// The state at one moment. Taking one costs the same for any number of keys, and later writes do not change it:
 /// the trees share what is equal.
@@ -131,7 +131,7 @@ impl View {
     }
 
     /// What these keys hold, by key.
-    pub(super) fn rows<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = &'a Row> {
+    pub fn rows<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = &'a Row> {
         let rows = self.keys.iter_summed_from(keys.first());
         rows.take_while(|row| keys.contains(row.key()))
     }
@@ -302,7 +302,7 @@ impl View {
     /// What makes a new store of this revision equal to this one: compact revision, quota and leases, then what the keys
     /// held before it and all changes since, by rising revision, then the outcomes by rising index. Does not borrow the view, so that a
     /// checkpoint or a transfer can take its time over it. It releases each row that it has returned.
-    pub(crate) fn state_records(&self) -> impl Iterator<Item = StateRecord> + Send + use<> {
+    pub fn state_records(&self) -> impl Iterator<Item = StateRecord> + Send + use<> {
         let compacted = self.compact_revision();
         let compaction = (compacted > Revision(0)).then_some(StateRecord::Compaction(compacted));
         let mut rows = self.rows_by_revision().into_iter().peekable();
@@ -328,7 +328,6 @@ impl View {
     }
 
     /// The rows of [`View::state_records`]. A clone of the history would keep all of its rows in memory until the end.
-    #[doc(hidden)]
     #[must_use]
     pub fn rows_by_revision(&self) -> Vec<Row> {
         let compacted = self.compact_revision();
@@ -369,14 +368,12 @@ impl View {
     }
 
     /// The quota for [`View::memory_bytes`].
-    #[doc(hidden)]
     #[must_use]
     pub fn memory_quota(&self) -> Option<QuotaRecord> {
         self.memory_quota
     }
 
     /// As [`View::live_bytes`], with a stub in place of each large value, whether this replica has stubs or not.
-    #[doc(hidden)]
     #[must_use]
     pub fn resident_bytes(&self) -> u64 {
         self.live_rows().resident_bytes + self.leases.bytes()
@@ -448,18 +445,43 @@ impl View {
     }
 
     /// Forgets what the keys held before the compact revision changed them, if it changed several.
-    pub(super) fn release_previous(&mut self) {
-        self.rows -= self.history.release_previous();
+    pub(super) fn release_previous_values(&mut self) {
+        self.rows -= self.history.release_previous_values();
     }
 
-    pub(super) fn holds_previous(&self) -> bool {
-        self.history.holds_previous()
+    pub(super) fn holds_previous_values(&self) -> bool {
+        self.history.holds_previous_values()
     }
 
     /// Frees the memory of some forgotten changes or outcomes. False if there is no more to do.
     pub(super) fn sweep(&mut self) -> bool {
         let keys = &mut self.keys;
         self.history.sweep(self.rules, |deletion| forget(keys, deletion)) || self.outcomes.sweep()
+    }
+
+    /// Returns the number of keys and remembered changes, without a pass over them. The view has at most twice as many rows.
+    #[must_use]
+    pub fn row_estimate(&self) -> u64 {
+        self.len() as u64 + self.history.count_from(Revision(0)).changes
+    }
+
+    /// Returns the rows of revision `at` that are no newer than the compact revision, by revision.
+    ///
+    /// It takes one pass over the keys and one over the changes after `at`. A range at an earlier revision would instead search the
+    /// history for each key, which takes many times as long in a large store.
+    ///
+    /// # Errors
+    /// The revision is compacted, or yet to come.
+    pub fn compacted_rows_at(&self, at: Revision) -> Result<Vec<&Row>, RevisionError> {
+        self.check_revision(at)?;
+        // Such a row is either still there, or a change after `at` has replaced it.
+        let present = self.keys.iter().filter(|row| !row.is_deletion());
+        let replaced = self.changes_since(at.next()).filter_map(RowChange::previous);
+        let compacted = self.compact_revision();
+        let mut rows: Vec<&Row> =
+            present.chain(replaced).filter(|row| row.mod_revision() <= compacted).collect();
+        rows.sort_by_cached_key(|row| row.revision());
+        Ok(rows)
     }
 }
 
@@ -468,30 +490,6 @@ fn forget(keys: &mut Tree<Row>, row: &Row) {
     if row.is_deletion() && keys.get(row.key()) == Some(row) {
         keys.remove(row.key());
     }
-}
-
-/// Returns the number of keys and remembered changes, without a pass over them. The view has at most twice as many rows.
-#[must_use]
-pub fn row_estimate(view: &View) -> u64 {
-    view.len() as u64 + view.history.count_from(Revision(0)).changes
-}
-
-/// Returns the rows of revision `at` that are no newer than the compact revision, by revision.
-///
-/// It takes one pass over the keys and one over the changes after `at`. A range at an earlier revision would instead search the
-/// history for each key, which takes many times as long in a large store.
-///
-/// # Errors
-/// The revision is compacted, or yet to come.
-pub fn compacted_rows_at(view: &View, at: Revision) -> Result<Vec<&Row>, RevisionError> {
-    view.check_revision(at)?;
-    // Such a row is either still there, or a change after `at` has replaced it.
-    let present = view.keys.iter().filter(|row| !row.is_deletion());
-    let replaced = view.changes_since(at.next()).filter_map(RowChange::previous);
-    let compacted = view.compact_revision();
-    let mut rows: Vec<&Row> = present.chain(replaced).filter(|row| row.mod_revision() <= compacted).collect();
-    rows.sort_by_cached_key(|row| row.revision());
-    Ok(rows)
 }
 
 #[cfg(test)]

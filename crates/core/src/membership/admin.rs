@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
+use kuberaft_raft::{AdminRefusal, Change, Configuration, NewMember};
+use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId};
+
 use super::{Pod, RemovedBy};
-use crate::raft::{AdminRefusal, Change, Configuration, NewMember};
-use crate::types::{FeatureLevel, LogIndex, NodeId};
 
 /// The index of the entry that did what was asked, or why it was not done.
 pub type AdminOutcome = Result<LogIndex, AdminError>;
@@ -302,8 +303,9 @@ pub fn is_done(change: &Change, configuration: &Configuration) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_raft::Member;
+
     use super::*;
-    use crate::raft::Member;
 
     #[test]
     fn every_reason_is_found_by_its_name() {

@@ -10,11 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_types::types::{ClusterId, Instant, LogIndex, NodeId};
+
 use super::formation::{
     Decision, Formed, HelloAnswer, Intent, Invitation, JoinPolicy, Local, RoundView, Standing,
 };
 use super::{AdminError, AdminReason, InitialCluster};
-use crate::types::{ClusterId, Instant, LogIndex, NodeId};
 
 /// Pause before the list of expected members is read again, if there is none.
 const EXPECTED_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,9 +1,10 @@
 //! What makes an empty node a member: an invitation of the founder, or contact from a running cluster. Whether the sender is
 //! one that the node expects is checked before.
 
+use kuberaft_types::types::{ClusterId, NodeId};
+
 use super::bootstrap::Bootstrap;
 use super::formation::{Formed, Standing};
-use crate::types::{ClusterId, NodeId};
 
 /// Why a node did not let itself be made a member.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_types::types::ClusterId;
+
 use super::{HelloAnswer, InitialCluster};
-use crate::types::ClusterId;
 
 /// What the nodes of a list say of their clusters.
 #[derive(Clone, Debug, PartialEq, Eq)]

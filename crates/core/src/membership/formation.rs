@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kuberaft_raft::{AppendEntries, Configuration, Entry, HardState, Member, Payload};
+use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogTime, NodeId, Session, Term};
 use serde::{Deserialize, Serialize};
 
 use super::{InitialCluster, RemovedBy};
-use crate::raft::{AppendEntries, Configuration, Entry, HardState, Member, Payload};
-use crate::types::{ClusterId, IoId, LogIndex, LogTime, NodeId, Session, Term};
 
 /// This node, to itself and to others.
 #[derive(Clone, Debug, PartialEq, Eq)]

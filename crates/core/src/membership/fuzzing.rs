@@ -1,19 +1,18 @@
 //! Configurations of any bytes, and decisions about any members.
 
-// The released decisions stay fuzzed for as long as they are public.
-#![allow(deprecated)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_raft::{Configuration, MEMBERS_MAX, Member, NewMember};
+use kuberaft_types::fuzz_input::Input;
+use kuberaft_types::types::{LogIndex, NodeId, Session};
+
+use super::Reconciliation;
 use super::join::{ClusterView, JoinStep, on_join};
-use super::rollout::{self, RolloutStep};
+use super::rollout::RolloutStep;
 use super::stranded::stranded;
 use super::workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
-use super::{Reconciliation, reconcile};
-use crate::raft::{Configuration, MEMBERS_MAX, Member, NewMember};
-use crate::types::{LogIndex, NodeId, Session};
-use kuberaft_types::fuzz_input::Input;
+use crate::supervisor::{MemberRoll, PodFacts, ReleaseView, Rollout, next_scaling_step};
 
 fn configuration(input: &mut Input<'_>) -> Configuration {
     let mut configuration = Configuration::default();
@@ -56,6 +55,41 @@ fn pods(input: &mut Input<'_>) -> Vec<Pod> {
     (0..input.below(8)).map(|ordinal| pod(ordinal, input)).collect()
 }
 
+/// Compares the members with what the StatefulSet wants. `health` is of all members, the leader `own` included.
+/// Members that are no pods of this StatefulSet are left alone.
+pub(crate) fn reconcile(
+    own: NodeId,
+    configuration: &Configuration,
+    health: &[MemberHealth],
+    workload: &Workload,
+) -> Reconciliation {
+    let members = configuration.members();
+    let pod =
+        |name: &String| PodFacts { pod: Pod { name: name.clone(), ..Pod::default() }, ..PodFacts::default() };
+    let pods = members.values().map(|member| pod(&member.name)).collect();
+    let view = ReleaseView { workload: workload.clone(), members_max: 9, pods, ..ReleaseView::default() };
+    next_scaling_step(&MemberRoll::new(own, configuration, health), &view)
+}
+
+/// Returns the next step of a rollout among members that report nothing about themselves.
+pub(crate) fn next_rollout_step(
+    own: NodeId,
+    configuration: &Configuration,
+    health: &[MemberHealth],
+    workload: &Workload,
+    pods: &[Pod],
+) -> RolloutStep {
+    let wanted = pods.iter().filter(|pod| workload.wants(&pod.name));
+    let pods = wanted.map(|pod| PodFacts { pod: pod.clone(), ..PodFacts::default() }).collect();
+    let view = ReleaseView {
+        workload: workload.clone(),
+        members_max: workload.replicas,
+        pods,
+        ..ReleaseView::default()
+    };
+    Rollout { members: &MemberRoll::new(own, configuration, health), view: &view, advice: &|_| None }.next()
+}
+
 /// No decision removes a member that should stay, evicts a pod that is not there, or adds a node that was removed permanently.
 pub fn decisions(data: &[u8]) {
     let mut input = Input::new(data);
@@ -81,7 +115,7 @@ pub fn decisions(data: &[u8]) {
         Reconciliation::Settled | Reconciliation::Wait { .. } => {}
     }
     let pods = pods(&mut input);
-    match rollout::next(own, &configuration, &health, &workload, &pods) {
+    match next_rollout_step(own, &configuration, &health, &workload, &pods) {
         RolloutStep::Evict { pod, .. } => {
             assert!(pods.iter().any(|there| there.name == pod && there.revision != workload.update_revision));
         }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_raft::{Change, Configuration, MEMBERS_MAX, NewMember};
+use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+
 use super::{AdminError, AdminReason, HelloAnswer, RemovedBy, Reservation};
-use crate::raft::{Change, Configuration, MEMBERS_MAX, NewMember};
-use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// A node whose name is taken stops asking once the holder has answered for so many election timeouts. In Kubernetes, a member
 /// that was silent for so many is replaced by its name's new pod.

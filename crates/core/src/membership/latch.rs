@@ -1,8 +1,9 @@
 //! The latch: one record outside of the members' disks that says which cluster was formed, so that lost volumes never
 //! lead to a second one.
 
+use kuberaft_types::types::ClusterId;
+
 use super::Permission;
-use crate::types::ClusterId;
 
 /// What the latch says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,6 @@ mod contact;
 mod elsewhere;
 mod formation;
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub mod fuzzing;
 mod initial_cluster;
 mod join;
@@ -34,8 +33,6 @@ mod verdict;
 mod voting;
 mod workload;
 
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::reconcile::reconcile;
 pub use admin::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, JoinOrigin, PodCheck,
     ToLeader, is_done,
@@ -61,17 +58,13 @@ pub use senders::{SenderStep, on_sender};
 pub use stranded::stranded;
 pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
 
-/// For the other crates of the workspace. Not part of the API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::place::{
-        MembershipProblem, MembershipQuery, Misplacement, PlaceDoubts, PlaceInquiry, worth_asking,
-    };
-    pub use super::silence::{MemberSilence, SilenceCause};
-    pub use super::testimony::{Lineage, LogSummary, Testimony};
-    pub use super::verdict::{
-        LeaderCheck, Verdict, awaited_at_start, is_bystander, on_answer, on_call, on_call_when_empty,
-        on_list, on_start,
-    };
-    pub use super::voting::{awaits_promotion, replacement};
-}
+pub use crate::membership::place::{
+    MembershipProblem, MembershipQuery, Misplacement, PlaceDoubts, PlaceInquiry, worth_asking,
+};
+pub use crate::membership::silence::{MemberSilence, SilenceCause};
+pub use crate::membership::testimony::{Lineage, LogSummary, Testimony};
+pub use crate::membership::verdict::{
+    LeaderCheck, Verdict, awaited_at_start, is_bystander, on_answer, on_call, on_call_when_empty, on_list,
+    on_start,
+};
+pub use crate::membership::voting::{awaits_promotion, replacement};

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kuberaft_raft::Configuration;
+use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+
 use super::{Astray, InitialCluster, Removal, Round, forgotten_by, proven_removal};
-use crate::raft::Configuration;
-use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// Members of a claimed configuration that are asked, too; a cluster has fewer.
 const CLAIMED_MAX: usize = 16;

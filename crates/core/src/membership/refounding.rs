@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::raft::{AppendEntries, Configuration, Entry, HardState, Member, Payload};
-use crate::types::{IoId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session, Term};
+use kuberaft_raft::{AppendEntries, Configuration, Entry, HardState, Member, Payload};
+use kuberaft_types::types::{IoId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session, Term};
 
 /// The term of all that the new cluster takes over. Terms start again, as the new cluster shares no message with the old
 /// one: so a term that an error raised to its ceiling does not outlive a recovery.
@@ -146,8 +146,9 @@ impl Refounding {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_types::types::FeatureLevel;
+
     use super::*;
-    use crate::types::FeatureLevel;
 
     fn member(name: &str, session: u64) -> Member {
         Member { name: name.to_owned(), session: Session(session), ..Member::default() }

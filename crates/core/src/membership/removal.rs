@@ -7,9 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kuberaft_raft::Configuration;
+use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+
 use super::HelloAnswer;
-use crate::raft::Configuration;
-use crate::types::{ClusterId, LogIndex, NodeId};
 
 /// What the answers say about a node's removal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,8 +113,9 @@ fn confirms(
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_raft::Member;
+
     use super::*;
-    use crate::raft::Member;
 
     const CLUSTER: ClusterId = ClusterId(7);
 

@@ -6,8 +6,8 @@
 //! Two nodes with one id could vote twice. So the leader tells the id only in its answer to the one request that replaced
 //! the learner. If that answer is lost, the node replaces the silent member of its name like any node that lost its data.
 
-use crate::raft::{Change, Configuration, NewMember};
-use crate::types::NodeId;
+use kuberaft_raft::{Change, Configuration, NewMember};
+use kuberaft_types::types::NodeId;
 
 /// The place of the future member with this id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,6 @@
 //! The steps of a rollout.
 
-#[cfg_attr(clippy, expect(deprecated))]
-pub use crate::compat::rollout::next;
-use crate::types::NodeId;
+use kuberaft_types::types::NodeId;
 
 /// What the leader does about pods of an old revision.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,9 @@
 //! known here names counts, too, where somebody who can be trusted names it: the members' authority, by a certificate with
 //! its name, or a member that is asked at an address known here. What the sender says of itself proves nothing.
 
+use kuberaft_types::types::NodeId;
+
 use super::ContactRefused;
-use crate::types::NodeId;
 
 /// What to do with a sender.
 #[derive(Clone, Debug, PartialEq, Eq)]

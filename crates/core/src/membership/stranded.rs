@@ -1,7 +1,8 @@
 //! Too few pods for a majority: a cluster that was scaled to zero with three members and started again with one.
 
+use kuberaft_raft::Configuration;
+
 use super::workload::Workload;
-use crate::raft::Configuration;
 
 /// Why the wanted pods can elect nobody, and what to do about it; `None` if their members are a majority. Asked only where no
 /// leader is known: a leader removes members that are no longer wanted.
@@ -25,9 +26,10 @@ pub fn stranded(configuration: &Configuration, workload: &Workload) -> Option<St
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_raft::Member;
+    use kuberaft_types::types::NodeId;
+
     use super::*;
-    use crate::raft::Member;
-    use crate::types::NodeId;
 
     fn said(members: &[&str], replicas: u32) -> Option<String> {
         let member = |(at, name): (usize, &&str)| {

@@ -5,11 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_raft::internal::Promised;
+use kuberaft_raft::{Configuration, Status};
+use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
-
-use crate::raft::internal::Promised;
-use crate::raft::{Configuration, Status};
-use crate::types::{ClusterId, LogIndex, LogPosition, NodeId, Term};
 
 /// One member's account of its data. On the wire it is JSON, and a later version may add fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -21,10 +21,11 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_raft::internal::{Caution, Promised};
+use kuberaft_types::types::{ClusterId, LogIndex, Term};
+
 use super::testimony::{Lineage, LogSummary, Testimony};
 use super::{Astray, HelloAnswer, InitialCluster, Local, astray};
-use crate::raft::internal::{Caution, Promised};
-use crate::types::{ClusterId, LogIndex, Term};
 
 /// Why a member must not serve from its directory. `witness` is the name of the node whose testimony proves it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Whether a member already counts as what it was added to be.
 
-use crate::raft::{Configuration, NewMember};
-use crate::types::NodeId;
+use kuberaft_raft::{Configuration, NewMember};
+use kuberaft_types::types::NodeId;
 
 /// Returns whether `id` was added to become a voter, and cannot stand in for another voter yet.
 ///
@@ -24,10 +24,11 @@ pub fn replacement(configuration: &Configuration, new: &NewMember) -> NewMember 
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_raft::Member;
+
     use super::*;
-    use crate::membership::rollout::{RolloutStep, next};
+    use crate::membership::rollout::RolloutStep;
     use crate::membership::{MemberHealth, Pod, Workload};
-    use crate::raft::Member;
 
     fn member(id: u64) -> (NodeId, Member) {
         (NodeId(id), Member { name: format!("kv-{}", id - 1), ..Member::default() })
@@ -46,7 +47,9 @@ mod tests {
         let pod = |name: String| Pod { name, revision: "old".into(), is_ready: true, ..Pod::default() };
         let pods: Vec<_> = workload.pods().into_iter().map(pod).collect();
         let health = [1, 2, 3].map(|id| MemberHealth { id: NodeId(id), in_touch: true, caught_up: true });
-        let step = |configuration: &Configuration| next(NodeId(1), configuration, &health, &workload, &pods);
+        let step = |configuration: &Configuration| {
+            crate::membership::fuzzing::next_rollout_step(NodeId(1), configuration, &health, &workload, &pods)
+        };
 
         let (two, three) = ([1, 2].map(member), [1, 2, 3].map(member));
         let mut joining = Configuration { voters: two.clone().into(), ..Configuration::default() };

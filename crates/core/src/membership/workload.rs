@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::raft::Configuration;
-use crate::types::NodeId;
+use kuberaft_raft::Configuration;
+use kuberaft_types::types::NodeId;
 
 /// A StatefulSet, as just read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -133,8 +133,9 @@ impl Workload {
 
 #[cfg(test)]
 mod tests {
+    use kuberaft_raft::Member;
+
     use super::*;
-    use crate::raft::Member;
 
     fn workload(replicas: u32) -> Workload {
         Workload { name: "kv".into(), uid: "u".into(), replicas, first_ordinal: 2, ..Workload::default() }

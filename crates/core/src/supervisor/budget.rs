@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use crate::raft::internal::ReserveLeft;
+use kuberaft_raft::internal::ReserveLeft;
 
 /// No disk fills faster than this, in bytes per millisecond.
 const FILL_RATE_MAX: u64 = 1 << 20;
@@ -62,7 +62,7 @@ pub struct RoomReading {
     pub held_bytes: u64,
     /// What is free beyond that. The disk is low if this is below the reserve.
     pub usable_bytes: u64,
-    /// These three are described at [`DiskFacts`](crate::raft::internal::DiskFacts).
+    /// These three are described at [`DiskFacts`](kuberaft_raft::internal::DiskFacts).
     pub is_short: bool,
     pub reserve: ReserveLeft,
     pub spare_bytes: u64,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kuberaft_types::internal::{Finding, HealthReport, Severity};
+use kuberaft_types::types::{Instant, NodeId};
 
 use super::peers::Peers;
 use super::timers::{FLUSH_WINDOW, LASTING_AFTER, SURVEY_INTERVAL, TROUBLED_SURVEY_INTERVAL, Timer};
@@ -12,7 +13,6 @@ use crate::health::{
     ClusterPicture, Condition, FindingCode, MemberConditions, MemberNews, RepairRecord, StageSample, Vitals,
     assess,
 };
-use crate::types::{Instant, NodeId};
 
 const SLOW_FLUSH: Duration = Duration::from_millis(25);
 const FLUSHES_MIN: u32 = 50;

@@ -9,10 +9,11 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use kuberaft_types::types::{Instant, LogIndex};
+
 use super::timers::{LEAVE_NOTICE, RENEWED_LEAVE_NOTICE, REREAD_INTERVAL, Timer};
 use super::{Action, Ending, Errand, RepairGuard, Step};
-use crate::kv::internal::ValueError;
-use crate::types::{Instant, LogIndex};
+use crate::kv::ValueError;
 
 /// A start takes the member's vote away for a moment, so the pause before it doubles with each one that has not helped.
 const REOPEN_DOUBLINGS_MAX: u32 = 5;

@@ -1,18 +1,19 @@
 //! When a running member asks other nodes whether its cluster has moved on without it, and what follows from their testimony.
-//! The rules are those of [`membership`](crate::membership::internal::Verdict).
+//! The rules are those of [`membership`](crate::membership::Verdict).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+
+use kuberaft_raft::Configuration;
+use kuberaft_types::types::{LogIndex, LogPosition, NodeId};
 
 use super::peers::Peers;
 use super::timers::{
     CALM_PLACE_INTERVAL, INQUIRY_INTERVAL, LATCH_INTERVAL, NEW_STREAM, PLACE_INTERVAL, Timer,
 };
 use super::{Action, Ending, Errand, Step};
-use crate::membership::internal::{LeaderCheck, Testimony, Verdict, is_bystander, on_answer, on_call};
-use crate::raft::Configuration;
-use crate::types::{LogIndex, LogPosition, NodeId};
+use crate::membership::{LeaderCheck, Testimony, Verdict, is_bystander, on_answer, on_call};
 
 /// Nodes other than a member that is missed are asked in one of so many rounds.
 const ROUNDS_PER_ASK: usize = 5;

@@ -5,18 +5,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_raft::internal::{Advice, Succession};
+use kuberaft_raft::{Configuration, LatestTerms, PeerStatus};
 use kuberaft_types::internal::Finding;
+use kuberaft_types::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
 
 use super::{DiskFault, Halt, Recovery, RepairGuard};
 use crate::bulletin::{ArchiveId, ArchivedEntries, Bulletin, ClusterFacts, Notes};
 use crate::health::{
     ArchiveNews, Condition, MemberNews, Remedies, RepairKind, RepairRecord, Stage, StageSample,
 };
-use crate::kv::internal::{ApplyHold, ValueError};
-use crate::membership::internal::{LogSummary, MemberSilence, Testimony, Verdict};
-use crate::raft::internal::{Advice, Succession};
-use crate::raft::{Configuration, LatestTerms, PeerStatus};
-use crate::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
+use crate::kv::{ApplyHold, ValueError};
+use crate::membership::{LogSummary, MemberSilence, Testimony, Verdict};
 
 /// Where a replica stands.
 #[derive(Clone, Debug)]

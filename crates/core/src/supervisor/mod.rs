@@ -51,6 +51,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_raft::Settings;
+use kuberaft_raft::internal::Advice;
+use kuberaft_types::internal::Planted;
+use kuberaft_types::types::{Instant, LogPosition, NodeId, Term};
+
 pub use self::budget::{DiskBudget, DiskClaims, Recovery, RoomReading};
 use self::conditions::Conditions;
 use self::exits::Exits;
@@ -85,11 +90,7 @@ pub use self::workload::{
 pub(crate) use self::workload::{MemberRoll, Rollout, next_scaling_step};
 use crate::bulletin::{BoardInput, BulletinBoard, Notes};
 use crate::health::{HealthMonitor, MonitorInput, RepairRecord, Stage, StageSample};
-use crate::membership::internal::Testimony;
-use crate::plant::Planted;
-use crate::raft::Settings;
-use crate::raft::internal::Advice;
-use crate::types::{Instant, LogPosition, NodeId, Term};
+use crate::membership::Testimony;
 
 /// What a supervisor starts from.
 pub struct SupervisorStart<'a> {
@@ -153,7 +154,7 @@ pub struct Supervisor {
 
 struct SupervisorParts {
     name: String,
-    level: crate::types::FeatureLevel,
+    level: kuberaft_types::types::FeatureLevel,
     monitor: HealthMonitor,
     board: BulletinBoard,
     peers: Peers,

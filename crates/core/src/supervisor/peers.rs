@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kuberaft_types::types::{FeatureLevel, Instant, NodeId};
+
 use super::{Measurements, PeerLink, RepairNews, Step};
 use crate::bulletin::{Bulletin, SILENCE_MAX};
 use crate::health::{
     Ailment, Condition, FRESH_FOR, FindingCode, HeardVitals, LinkTraffic, MemberConditions, MemberNews,
     Vitals,
 };
-use crate::types::{FeatureLevel, Instant, NodeId};
 
 #[derive(Default)]
 struct PeerRecord {

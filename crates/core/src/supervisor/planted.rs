@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use kuberaft_types::internal::{Planted, StatePlant};
+use kuberaft_types::types::LogIndex;
+
 use super::{Action, Ending, Errand, RepairGuard, Sacrifice, SnapshotGate, Step, SupervisorParts};
 use crate::bulletin::Finalization;
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
-use crate::types::LogIndex;
 
 impl Sacrifice<'_> {
     /// Returns whether the cluster can spare it, or a planted bug believes so.

@@ -3,9 +3,10 @@
 //! Only a leader knows what is committed. So the member makes a linearizable read every second: when one completes, the member has
 //! applied all that was committed when it began.
 
+use kuberaft_types::types::{Instant, LogIndex};
+
 use super::timers::{PROBE_INTERVAL, PROBE_RETRY, Timer};
 use super::{Errand, Step};
-use crate::types::{Instant, LogIndex};
 
 #[derive(Default)]
 pub(super) struct Probe {

@@ -4,12 +4,12 @@
 use std::fmt;
 use std::time::Duration;
 
+use kuberaft_types::types::LogIndex;
 use serde::Serialize;
 
 use super::{MemberState, ReplicaFacts};
 use crate::health::{Ailment, Condition, FindingCode, Remedies};
-use crate::membership::internal::awaits_promotion;
-use crate::types::LogIndex;
+use crate::membership::awaits_promotion;
 
 /// Without the others' vitals, a follower is ready while it has applied all that the leader had committed this long ago. That is
 /// several probes, so one slow read does not take a member out of service.

@@ -1,10 +1,11 @@
 //! Keeps the notes and the record of repairs on the disk up to date, one write at a time.
 
+use kuberaft_types::types::Instant;
+
 use super::timers::{STORE_RETRY, Timer, VALUE_EVENT_INTERVAL};
 use super::{Action, Errand, Step};
 use crate::bulletin::Notes;
 use crate::health::{RepairKind, RepairRecord};
-use crate::types::Instant;
 
 pub(super) struct Records {
     pub(super) record: RepairRecord,

@@ -6,18 +6,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuberaft_raft::{Change, Member, NewMember};
+use kuberaft_types::internal::{Planted, StatePlant};
+use kuberaft_types::types::{LogIndex, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::sparing::Sacrifice;
 use super::timers::{COPY_PROOF_AFTER, NEWCOMER_PATIENCE};
 use super::{MemberState, ReplicaFacts};
 use crate::health::{RepairKind, RepairRecord};
-use crate::membership::internal::{LogSummary, awaits_promotion};
-use crate::membership::removed_by;
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
-use crate::raft::{Change, Member, NewMember};
-use crate::types::{LogIndex, LogPosition, NodeId};
+use crate::membership::{LogSummary, awaits_promotion, removed_by};
 
 /// What a running member says of itself to a damaged one. On the wire it is JSON, and a later version may add fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

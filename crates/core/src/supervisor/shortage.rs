@@ -10,13 +10,14 @@
 use std::collections::BTreeSet;
 use std::mem::{Discriminant, discriminant};
 
+use kuberaft_types::types::{Instant, LogIndex, NodeId};
+
 use super::peers::Peers;
 use super::sparing::Sacrifice;
 use super::state_repair::StateRepair;
 use super::timers::{COMMIT_PATIENCE, NO_ROOM_AFTER, REFUSAL_VALID_FOR, ROOM_INTERVAL, Timer};
 use super::{Action, DiskBudget, Ending, Errand, RepairGuard, RepairNews, RoomMeasure, Step};
 use crate::health::{Condition, FindingCode};
-use crate::types::{Instant, LogIndex, NodeId};
 
 /// Copies that a finding names.
 const COPIES_NAMED: usize = 5;

@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
+use kuberaft_raft::Configuration;
+use kuberaft_types::types::NodeId;
+
 use crate::health::{Ailment, SLOW_FACTOR};
-use crate::raft::Configuration;
-use crate::types::NodeId;
 
 /// How much a member can do for clients, the most first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,4 +1,4 @@
-//! How a running member gets a new state: it keeps voting, and asks the leader for a snapshot. [`raft`](crate::raft) does the rest.
+//! How a running member gets a new state: it keeps voting, and asks the leader for a snapshot. [`raft`](kuberaft_raft) does the rest.
 //!
 //! ```text
 //! Applying ◀──▶ Held ──▶ Asking ──▶ Recording ──▶ Installing ──▶ Applying
@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use std::ops::Not;
 use std::time::Duration;
 
+use kuberaft_raft::Settings;
+use kuberaft_types::types::{Instant, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::peers::Peers;
@@ -19,9 +21,7 @@ use super::records::Records;
 use super::timers::{PATIENCE, REPLAY_PATIENCE, REREAD_INTERVAL};
 use super::{Action, Ending, Ration, Recovery, RepairGuard, SnapshotGate, Step};
 use crate::health::{RepairKind, RepairRecord, Stage};
-use crate::kv::internal::{ApplyHold, GIVE_UP_DISK_AFTER, PeerSearch, ValueFault};
-use crate::raft::Settings;
-use crate::types::{Instant, LogIndex, NodeId};
+use crate::kv::{ApplyHold, GIVE_UP_DISK_AFTER, PeerSearch, ValueFault};
 
 /// What a member's bulletin asks of the leader, and what the leader's offers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

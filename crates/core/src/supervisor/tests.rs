@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use kuberaft_raft::internal::Promised;
+use kuberaft_raft::{Configuration, Member, PeerStatus};
+use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex};
+
 use super::*;
 use crate::bulletin::Bulletin;
+use crate::consensus::raft_settings;
 use crate::health::{FindingCode, MemberNews};
-use crate::kv::internal::{ApplyHold, ValueError, ValueFault};
-use crate::membership::internal::Lineage;
-use crate::raft::internal::Promised;
-use crate::raft::{Configuration, Member, PeerStatus};
-use crate::types::{ClusterId, FeatureLevel, LogIndex};
+use crate::kv::{ApplyHold, ValueError, ValueFault};
+use crate::membership::Lineage;
 
 const TICK: Duration = Duration::from_millis(100);
 const WINDOW: Duration = Duration::from_hours(1);
@@ -82,7 +84,7 @@ fn start(id: NodeId, configuration: &Arc<Configuration>, unix_ms: u64) -> Played
         reached_at: None,
     };
     let start = SupervisorStart {
-        raft: &Settings::default(),
+        raft: &raft_settings(),
         finalize_after: Some(WINDOW),
         repairs: true,
         testimony,
@@ -141,7 +143,7 @@ impl Script {
         }
         let link = PeerLink {
             connected_for: Some(WINDOW),
-            level: Some(Settings::default().feature_level),
+            level: Some(raft_settings().feature_level),
             ..PeerLink::default()
         };
         let (replica, storage) = (own.replica.clone(), own.storage.clone());
@@ -191,7 +193,7 @@ impl Script {
 }
 
 fn current() -> Script {
-    Script::new(Settings::default().feature_level)
+    Script::new(raft_settings().feature_level)
 }
 
 #[test]
@@ -232,7 +234,7 @@ fn conditions_are_provisional_until_a_survey_has_followed_the_catching_up() {
 
 #[test]
 fn a_clock_that_is_stepped_does_not_close_the_rollback_window() {
-    let mut script = Script::new(FeatureLevel(Settings::default().feature_level.0 - 1));
+    let mut script = Script::new(FeatureLevel(raft_settings().feature_level.0 - 1));
     for days in [-2_i64, 2, 3] {
         script.unix_ms = script.unix_ms.saturating_add_signed(days * 86_400_000);
         script.pass(10);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::Instant;
+use kuberaft_types::types::Instant;
 
 const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use kuberaft_raft::Configuration;
+use kuberaft_types::internal::{Planted, StatePlant};
+use kuberaft_types::types::{Instant, NodeId};
+
 use super::replacement::RepairTime;
 use super::timers::{PATIENCE, PATIENCE_MAX, TREATMENT_INTERVAL};
 use super::{RepairAction, RepairCase, RepairGuard};
 use crate::health::RepairRecord;
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
-use crate::raft::Configuration;
-use crate::types::{Instant, NodeId};
 
 /// Refused requests for the replacement, after which the member gives up.
 const REFUSALS_MAX: usize = 5;

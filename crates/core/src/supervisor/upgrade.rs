@@ -1,9 +1,10 @@
 //! A leader raises the cluster's feature level once all members' programs understand a higher one, and the rollback window has passed.
 
+use kuberaft_types::types::{FeatureLevel, NodeId};
+
 use super::timers::{LEVEL_INTERVAL, Timer};
 use super::{Errand, ReplicaFacts, Step, SupervisorParts};
 use crate::bulletin::{Finalization, permitted_level};
-use crate::types::{FeatureLevel, NodeId};
 
 impl SupervisorParts {
     pub(super) fn raise_level(&mut self, step: &mut Step<'_>) {
@@ -44,8 +45,9 @@ fn common_level(
 mod tests {
     use std::sync::Arc;
 
+    use kuberaft_raft::{Configuration, Member};
+
     use super::*;
-    use crate::raft::{Configuration, Member};
     use crate::supervisor::tests::follower;
 
     fn leader(active: [bool; 2]) -> ReplicaFacts {

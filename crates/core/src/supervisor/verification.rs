@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use kuberaft_types::types::{Instant, NodeId};
+
 use super::peers::Peers;
 use super::timers::VERIFICATION_VALID_FOR;
 use super::{Errand, RepairNews, Step};
-use crate::types::{Instant, NodeId};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {

@@ -1,7 +1,8 @@
 //! A clock that stands still while its process does.
 
+use kuberaft_types::types::Instant;
+
 use super::timers::WITNESSED_STEP_MAX;
-use crate::types::Instant;
 
 /// The time that a member has witnessed. While its host is paused, no client can renew a lease there.
 #[derive(Debug, Default)]

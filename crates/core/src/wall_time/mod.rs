@@ -15,10 +15,10 @@ mod locate;
 
 use bytes::{BufMut, Bytes};
 pub use kuberaft_types::internal::{CLOCK_TOLERANCE, WallTime};
-use kuberaft_types::internal::{PREFIX_BYTES, TIMED};
+use kuberaft_types::types::{FeatureLevel, LogTime};
 
 pub use self::locate::{ClockPeriod, TimeLocation, locate};
-use crate::types::{FeatureLevel, LogTime};
+use crate::kv::framing::{PREFIX_BYTES, TIMED};
 
 /// From this level on, a leader records its wall clock.
 pub const TIME_LEVEL: FeatureLevel = FeatureLevel(5);

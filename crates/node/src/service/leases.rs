@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use kuberaft_core::internal::WitnessedTime;
 use kuberaft_core::kv::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
 use kuberaft_core::kv::{
     Action, Command, IdempotencyKey, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission,
     TxnResult, View, Work,
 };
+use kuberaft_core::supervisor::WitnessedTime;
 use kuberaft_runtime::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use kuberaft_types::types;
 use kuberaft_types::types::{Consistency, LeaseId, Revision};

@@ -44,7 +44,7 @@ pub use keys::LEASE_SECONDS_MAX;
 pub(crate) use keys::changes::ChangeQuery;
 pub(crate) use keys::folders::FolderUsage;
 pub(crate) use keys::values::take_cached;
-pub(crate) use kuberaft_core::internal::ReasonCode;
+pub(crate) use kuberaft_core::supervisor::ReasonCode;
 pub(crate) use leases::no_lease;
 pub use local::{MemberAddress, MemberLookup};
 pub use maintenance::Backup;

@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWrite
 use std::time::Duration;
 
 use kuberaft_client::tls::Port;
-use kuberaft_core::internal::{Ailment, Condition, Currency, FindingCode, MemberState, News};
+use kuberaft_core::health::{Ailment, Condition, FindingCode};
+use kuberaft_core::supervisor::{Currency, MemberState, News};
 use kuberaft_runtime::driver;
 use kuberaft_runtime::supervision::ThreadMonitor;
 use kuberaft_types::types::NodeId;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use kuberaft_client::metrics::Metrics;
-use kuberaft_core::internal::MemberState;
 use kuberaft_core::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
+use kuberaft_core::supervisor::MemberState;
 use kuberaft_runtime::driver::MemoryReplica;
 use kuberaft_types::types::NodeId;
 

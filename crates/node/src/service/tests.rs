@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use kuberaft_core::kv::internal::StateMachine;
 use kuberaft_core::kv::{Action, Command, Condition, Keys, OpResult, Store, Txn};
 use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, JoinOrigin, ToLeader,
@@ -116,7 +115,7 @@ async fn a_refusal_says_what_is_wrong_whether_it_may_be_done_and_when_to_come_ag
 async fn a_compressed_write_that_comes_before_its_level_is_committed_is_proposed_again_as_it_was() {
     let (service, replica) = started(ServiceSettings::default());
     Arc::make_mut(&mut replica.status.write().unwrap().configuration).feature_level =
-        kuberaft_core::kv::internal::COMPRESSION_LEVEL;
+        kuberaft_core::kv::COMPRESSION_LEVEL;
     replica.refuse(Some(Refusal::not_applied(RefusalReason::ClusterVersion)));
     // This replica refuses the plain entry too, after which there is nothing left to try.
     for (value, proposals) in [(vec![7; 4_096], 2), (vec![7; 16], 1)] {
@@ -380,7 +379,7 @@ async fn a_read_waits_while_a_snapshot_loads_and_the_node_is_not_ready() {
     service.keys.write(&Permit::default(), put("key", "old"), soon()).await.unwrap();
     let load = replica.begin_load().await;
     let reasons = || service.reasons(Some(&replica.handle.status()));
-    assert_eq!(reasons(), [kuberaft_core::internal::LOADING]);
+    assert_eq!(reasons(), [kuberaft_core::supervisor::LOADING]);
     for consistency in [Consistency::Stale, Consistency::Linearizable] {
         let deadline = Instant::now() + Duration::from_millis(20);
         assert_eq!(

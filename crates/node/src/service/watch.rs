@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use kuberaft_client::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use kuberaft_core::kv::access::{Need, Principal};
-use kuberaft_core::kv::internal::{lost_rights, watched_keys};
-use kuberaft_core::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId};
+use kuberaft_core::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId, lost_rights};
 use kuberaft_runtime::driver::Handle;
 use kuberaft_types::types::{Revision, RowRevision};
 use tokio::sync::{Notify, watch};
@@ -252,7 +251,7 @@ impl Watchers {
         loop {
             let state = self.state();
             let batch = state.streams.range((after, Bound::Unbounded)).filter_map(|(id, (ready, _))| {
-                Some((*id, ready.trace.clone(), KeysName::of(watched_keys(&state.hub, *id)?)))
+                Some((*id, ready.trace.clone(), KeysName::of(state.hub.keys_of(*id)?)))
             });
             let batch: Vec<_> = batch.take(BATCH).collect();
             drop(state);

@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{FeatureLevel, LogIndex, NodeId, Session};
 
-/// The highest feature level that this program understands.
-pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(12);
-
 /// Most members that a cluster may have, learners included.
 pub const MEMBERS_MAX: usize = 9;
 
@@ -50,7 +47,7 @@ fn is_first_level(level: &FeatureLevel) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// The name its address is looked up by: a pod's name, or a name of `--initial-cluster`.
+    /// A name for people, or to look up its address by. Raft only stores it.
     pub name: String,
     /// Index of the entry that added it.
     pub session: Session,

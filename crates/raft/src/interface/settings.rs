@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::Rules;
 use crate::types::FeatureLevel;
-use crate::{FEATURE_LEVEL, Rules};
 
 /// Timing and limits of the core.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Default for Settings {
             clock_drift_ppm: 100_000,
             disk_stall_timeout: Duration::from_secs(3),
             state_check_interval: Duration::from_secs(1),
-            feature_level: FEATURE_LEVEL,
+            feature_level: FeatureLevel(0),
             self_checks: false,
             rules: Rules::default(),
         }

@@ -1,7 +1,7 @@
 //! The little that Raft may be told about commands. It never looks into one itself.
 
 use bytes::Bytes;
-use kuberaft_types::internal::{WallTime, command_bytes};
+use kuberaft_types::internal::WallTime;
 
 use crate::paper::node::Node;
 use crate::types::{FeatureLevel, Instant, NodeId};
@@ -55,8 +55,28 @@ impl CommandFormat {
         (self.size_bytes)(command)
     }
 
-    pub(crate) fn entry_bytes(&self, entry: &Entry) -> usize {
+    /// Returns what an entry counts for against windows and batch limits.
+    #[must_use]
+    #[inline]
+    pub fn entry_bytes(&self, entry: &Entry) -> usize {
         entry.size_by(self.size_bytes)
+    }
+
+    /// Returns how much a message carries.
+    #[must_use]
+    #[inline]
+    pub fn message_size(&self, message: &Message) -> MessageSize {
+        let (items, bytes) = match message {
+            Message::Signal(Signal::Append(append)) => {
+                (append.entries.len(), append.entries.iter().map(|entry| self.entry_bytes(entry)).sum())
+            }
+            Message::Signal(Signal::Forward { proposals }) => {
+                (proposals.len(), proposals.iter().map(|(_, command)| self.command_bytes(command)).sum())
+            }
+            Message::Signal(Signal::Forwarded { answers }) => (answers.len(), 0),
+            Message::Signal(_) | Message::Promise(_) => (0, 0),
+        };
+        MessageSize { items, bytes }
     }
 
     /// Returns whether `committed` is what a leader makes of `proposed`.
@@ -69,35 +89,5 @@ impl CommandFormat {
 impl Default for &CommandFormat {
     fn default() -> Self {
         &CommandFormat::OPAQUE
-    }
-}
-
-// These two were released with the sizes of the key-value store's commands. Raft itself uses neither.
-
-impl Entry {
-    /// Returns what the entry counts for against windows and batch limits, if its command is one of the key-value store.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn size_bytes(&self) -> usize {
-        self.size_by(command_bytes)
-    }
-}
-
-impl Message {
-    /// Returns how much it carries, if its commands are those of the key-value store.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn load(&self) -> MessageSize {
-        let (items, bytes) = match self {
-            Self::Signal(Signal::Append(append)) => {
-                (append.entries.len(), append.entries.iter().map(Entry::size_bytes).sum())
-            }
-            Self::Signal(Signal::Forward { proposals }) => {
-                (proposals.len(), proposals.iter().map(|(_, command)| command_bytes(command)).sum())
-            }
-            Self::Signal(Signal::Forwarded { answers }) => (answers.len(), 0),
-            Self::Signal(_) | Self::Promise(_) => (0, 0),
-        };
-        MessageSize { items, bytes }
     }
 }

@@ -2,9 +2,9 @@
 //! it for every message, and so does the simulator for those of a member that lies.
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{check_decodable, decode_outline, time_of};
-use kuberaft_core::kv::{Command, CommandError};
-use kuberaft_core::raft::{Entry, Event, Message, Payload, Refusal, RefusalReason, Signal, Snapshot, Unfit};
+use kuberaft_core::kv::{Command, CommandError, check_decodable, decode_outline};
+use kuberaft_core::wall_time::time_of;
+use kuberaft_raft::{Entry, Event, Message, Payload, Refusal, RefusalReason, Signal, Snapshot, Unfit};
 use kuberaft_types::types::{FeatureLevel, LogIndex};
 
 use super::CoreOutput;
@@ -127,7 +127,7 @@ pub(super) fn without_unappliable(event: Event, level: FeatureLevel, out: &mut C
 #[cfg(test)]
 mod tests {
     use kuberaft_core::kv::{Condition, Txn};
-    use kuberaft_core::raft::{Append, Configuration};
+    use kuberaft_raft::{Append, Configuration};
     use kuberaft_types::types::{LogPosition, LogTime, ProposalId, Session, Term};
 
     use super::*;
@@ -186,7 +186,7 @@ mod tests {
         };
         assert_eq!(check(&append(command.clone()), FeatureLevel(0)), level(1, 0));
         assert_eq!(check(&append(command), FeatureLevel(1)), Ok(()));
-        let voters = [(kuberaft_types::types::NodeId(1), kuberaft_core::raft::Member::default())].into();
+        let voters = [(kuberaft_types::types::NodeId(1), kuberaft_raft::Member::default())].into();
         let feature_level = FeatureLevel(2);
         let raised = Configuration { voters, feature_level, ..Configuration::default() };
         let (index, term) = (LogIndex(1), Term(1));

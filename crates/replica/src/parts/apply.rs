@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kuberaft_core::internal::RepairKind;
+use kuberaft_core::health::RepairKind;
 use kuberaft_core::kv;
 use kuberaft_core::kv::access::{AccessChange, AccessError};
-use kuberaft_core::kv::internal::{
-    ApplyHold, ClockReading, EntryError, EntryFrames, GIVE_UP_DISK_AFTER, Relocation, StateMachine,
-    StateRecord, SubmitError, SubmitResult, ValueCache, ValueError, ValueFault, bound_of, decode_entry,
-    holds_previous, mark_time, release_previous, stored_bytes, time_of,
+use kuberaft_core::kv::{
+    Action, ApplyHold, BriefWork, Command, CommandError, EntryError, EntryFrames, GIVE_UP_DISK_AFTER,
+    Relocation, StateRecord, Submission, SubmitError, SubmitResult, TxnResult, ValueCache, ValueError,
+    ValueFault, Work, bound_of, decode_entry,
 };
-use kuberaft_core::kv::{Action, BriefWork, Command, CommandError, Submission, TxnResult, Work};
-use kuberaft_core::raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
+use kuberaft_core::wall_time::{ClockReading, time_of};
+use kuberaft_raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
 use kuberaft_types::types::{
     LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, StagedId, StateDigest,
 };
@@ -163,7 +163,7 @@ impl Apply {
     pub fn new(store: SharedStore, loads: PendingLoads, covered: &Checkpoint) -> Self {
         store.change(|store| {
             store.set_level(covered.configuration.feature_level);
-            release_previous(store, covered.configuration.feature_level);
+            store.release_previous(covered.configuration.feature_level);
         });
         Self {
             store,
@@ -359,11 +359,11 @@ impl Apply {
 
     fn release_previous(&self, store: &mut StoreWriter<'_>) {
         let level = self.configuration.1.feature_level;
-        if holds_previous(store, level) {
+        if store.holds_previous(level) {
             // One revision may have changed millions of keys.
             store.release_readers();
         }
-        release_previous(store, level);
+        store.release_previous(level);
     }
 
     /// The state's position in the log.
@@ -454,7 +454,7 @@ impl Apply {
             Payload::Noop => {}
             Payload::Command(data) => {
                 if let Some(wall) = time_of(data) {
-                    mark_time(store, ClockReading { wall, log: entry.time }, &mut out.changes);
+                    store.mark_time(ClockReading { wall, log: entry.time }, &mut out.changes);
                 }
             }
             Payload::Configuration(configuration) => {
@@ -552,7 +552,7 @@ impl Apply {
     #[must_use]
     pub fn batch_changes(&self, records: Vec<StateRecord>, installed: bool) -> BatchChanges {
         let view = self.view_wanted.swap(false, Ordering::Relaxed).then(|| self.view());
-        let live_bytes = stored_bytes(&self.store());
+        let live_bytes = self.store().stored_bytes();
         BatchChanges { records, checkpoint: self.checkpoint(), installed, live_bytes, view }
     }
 }

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use kuberaft_core::kv::View;
-use kuberaft_core::kv::internal::{ExpandedBytes, StateRecord, StoredBytes};
+use kuberaft_core::kv::{ExpandedBytes, StateRecord, StoredBytes, View};
 use kuberaft_types::types::{Instant, LeaseId, LogPosition};
 
 use crate::storage::state::{CheckpointStore, DiskPressure};

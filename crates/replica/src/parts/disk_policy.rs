@@ -10,9 +10,9 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::{DiskBudget, DiskClaims, Recovery};
-use kuberaft_core::raft::Event;
-use kuberaft_core::raft::internal::{DiskFacts, ReserveLeft};
+use kuberaft_core::supervisor::{DiskBudget, DiskClaims, Recovery};
+use kuberaft_raft::Event;
+use kuberaft_raft::internal::{DiskFacts, ReserveLeft};
 use kuberaft_types::types::LogIndex;
 
 use crate::storage::space::{Space, SpaceChange, Volume};

@@ -1,8 +1,7 @@
 //! Which batches apply can take on a thread that must not wait.
 
-use kuberaft_core::kv::internal::{command_bytes, decode_outline};
-use kuberaft_core::kv::{Action, Command, Keys, Op, Txn, Work};
-use kuberaft_core::raft::{ApplyInput, Committed, Payload};
+use kuberaft_core::kv::{Action, Command, Keys, Op, Txn, Work, command_bytes, decode_outline};
+use kuberaft_raft::{ApplyInput, Committed, Payload};
 use kuberaft_types::types::LogTime;
 
 /// More entries than this come from a busy cluster, where a thread of its own lets apply run beside the core.

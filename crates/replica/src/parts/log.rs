@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use kuberaft_core::raft::{AppendEntries, Entry, Event, HardState, LogInput, Message, Snapshot};
+use kuberaft_raft::{AppendEntries, Entry, Event, HardState, LogInput, Message, Snapshot};
 use kuberaft_types::types::{IoId, LogIndex, NodeId, StagedId};
 
 use super::disk_policy::{DiskVerdict, LogExtent};

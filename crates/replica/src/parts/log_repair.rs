@@ -36,7 +36,7 @@ pub struct LogCondition {
     pub damaged: usize,
     /// Damaged segments that have gone since the last call.
     pub dropped: usize,
-    /// For the core: see [`DiskFacts`](kuberaft_core::raft::internal::DiskFacts).
+    /// For the core: see [`DiskFacts`](kuberaft_raft::internal::DiskFacts).
     pub damaged_through: LogIndex,
 }
 

@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::{MEMORY_QUOTA_LEVEL, revision_by};
-use kuberaft_core::kv::{Action, View};
+use kuberaft_core::kv::{Action, MEMORY_QUOTA_LEVEL, View};
 use kuberaft_types::types::{FeatureLevel, LogTime, Revision, Term};
 
 /// Between two proposals, by the log's clock: time for the first one to be applied.
@@ -187,7 +186,7 @@ impl Retention {
         if !std::mem::replace(&mut self.has_stored_marks, true) {
             let stored = |steps_ago: u64| {
                 let time = now.0.checked_sub(micros - (STEPS - steps_ago) * interval)?;
-                let revision = revision_by(state, LogTime(time.checked_sub(self.ahead_micros)?))?;
+                let revision = state.revision_by(LogTime(time.checked_sub(self.ahead_micros)?))?;
                 Some((LogTime(time), revision))
             };
             self.marks = (1..=STEPS).rev().filter_map(stored).collect();
@@ -244,8 +243,8 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use kuberaft_core::kv::internal::{ClockReading, StateMachine, StateRecord, WallTime, mark_time};
-    use kuberaft_core::kv::{Condition, QuotaRecord, Store, Txn};
+    use kuberaft_core::kv::{Condition, QuotaRecord, StateRecord, Store, Txn};
+    use kuberaft_core::wall_time::{ClockReading, WallTime};
     use kuberaft_types::types::LogIndex;
 
     use super::*;
@@ -277,7 +276,7 @@ mod tests {
         let settings = RetentionSettings { micros: 30 * 24 * HOUR, ..RetentionSettings::default() };
         let (mut store, mut retention) = (Store::default(), Retention::default());
         let apply = |store: &mut Store, log: LogTime, action: Action| {
-            mark_time(store, ClockReading { wall: WallTime(0), log }, &mut Vec::new());
+            store.mark_time(ClockReading { wall: WallTime(0), log }, &mut Vec::new());
             store.execute_command(LogIndex(1), log, action.into(), &mut Vec::new()).unwrap();
         };
         let put = || Txn::put("key".into(), "value".into(), Condition::Always).into();

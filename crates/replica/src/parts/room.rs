@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use kuberaft_core::kv::access::AccessChange;
 use kuberaft_core::kv::follow::FollowChange;
-use kuberaft_core::kv::internal::decode_outline;
-use kuberaft_core::kv::{Action, Command, Op, Txn, Work};
+use kuberaft_core::kv::{Action, Command, Op, Txn, Work, decode_outline};
 
 /// Returns whether a command adds no keys or leases, whatever its compares say, or is needed before somebody can send such a one.
 #[must_use]

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kuberaft_core::raft::internal::{Caution, Input, settled_index, step};
-use kuberaft_core::raft::{
+use kuberaft_raft::internal::{Caution, Input, settled_index};
+use kuberaft_raft::{
     AdminRefusal, ApplyInput, Effect, Event, HaltReason, LogInput, Message, Observation, Raft, Refusal,
 };
 use kuberaft_types::types::{Instant, IoId, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
@@ -115,7 +115,7 @@ impl Core {
     #[inline]
     pub(super) fn inform(&mut self, now: Instant, input: Input, out: &mut CoreOutput) {
         debug_assert!(!matches!(input, Input::Event(_)), "events go through `handle`");
-        step(&mut self.raft, now, input, &mut self.effects);
+        self.raft.step(now, input, &mut self.effects);
         self.route_effects(out);
     }
 
@@ -193,6 +193,6 @@ impl Core {
 /// Gives a core one of the inputs that come before its first event. They depend on no time, and have no effects.
 pub(super) fn prepare(raft: &mut Raft, input: Input) {
     let mut effects = Vec::new();
-    step(raft, Instant::default(), input, &mut effects);
+    raft.step(Instant::default(), input, &mut effects);
     assert!(effects.is_empty(), "expected no effects before the first event, found {effects:?}");
 }

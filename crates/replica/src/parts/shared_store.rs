@@ -9,10 +9,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use kuberaft_core::kv::internal::{
-    CompactedHistory, StateMachine, StateRecord, evicts_few, holds_previous, keeps_history, release_previous,
-};
-use kuberaft_core::kv::{QuotaRecord, Store, View};
+use kuberaft_core::kv::{CompactedHistory, QuotaRecord, StateRecord, Store, View};
 use kuberaft_types::types::{FeatureLevel, LogTime, Revision};
 
 use crate::storage::StorageError;
@@ -197,8 +194,8 @@ impl SharedStore {
     pub(super) fn is_at_rest(&self, time: LogTime) -> bool {
         self.slot.try_write().is_ok_and(|slot| {
             slot.store.is_swept()
-                && keeps_history(&slot.store, super::light::GROWTH_BYTES_MAX)
-                && evicts_few(&slot.store, time)
+                && slot.store.keeps_history(super::light::GROWTH_BYTES_MAX)
+                && slot.store.evicts_few(time)
         })
     }
 
@@ -257,8 +254,8 @@ pub(super) fn load_record(store: &mut Store, level: FeatureLevel, record: StateR
     let is_compaction = matches!(record, StateRecord::Compaction(_));
     store.load(record);
     // A snapshot has its compaction before all rows, and then there is nothing to release yet.
-    if is_compaction && holds_previous(store, level) {
-        release_previous(store, level);
+    if is_compaction && store.holds_previous(level) {
+        store.release_previous(level);
     }
 }
 

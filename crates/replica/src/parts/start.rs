@@ -4,8 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kuberaft_core::plant::internal::StatePlant;
-use kuberaft_core::raft;
+use kuberaft_types::internal::StatePlant;
 use kuberaft_types::types::Instant;
 
 use super::recovery::{RecoveredReplica, RecoveryError, StoredReplica, recover};
@@ -57,7 +56,7 @@ pub struct ReplicaParts<F: Files, S: CheckpointStore, W: Waiters> {
 #[inline(never)]
 pub fn recover_on_disk(
     disk: StoredReplica<OsFiles, SledStore>,
-    settings: raft::Settings,
+    settings: kuberaft_raft::Settings,
     seed: u64,
     now: Instant,
 ) -> Result<RecoveredReplica<OsFiles, SledStore>, RecoveryError> {

@@ -5,10 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{StateMachine, StateRecord};
-use kuberaft_core::kv::{Command, Condition, Store, Txn};
-use kuberaft_core::raft;
-use kuberaft_core::raft::{
+use kuberaft_core::consensus::raft_settings;
+use kuberaft_core::kv::{Command, Condition, StateRecord, Store, Txn};
+use kuberaft_raft::{
     Append, AppendEntries, ApplyInput, Committed, Configuration, Entry, Event, HardState, LogInput, Member,
     Message, Payload, Promise, Proposal, Refusal, RefusalReason, Signal, Snapshot,
 };
@@ -72,7 +71,7 @@ fn start(root: &Path) -> TestReplica {
     let OpenedData { identity, wal, recovered: found, state, lock: _lock } =
         OpenedData::of(open(root)).unwrap();
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
-    recover(disk, raft::Settings::default(), 1, Instant(0)).unwrap()
+    recover(disk, raft_settings(), 1, Instant(0)).unwrap()
 }
 
 /// The state of the leader: 50 keys at entry 900.
@@ -548,7 +547,7 @@ fn late_changes_do_not_damage_a_snapshot_that_is_not_loaded_yet() {
 #[test]
 fn a_write_whose_frame_was_damaged_before_the_log_is_refused_and_stops_nobody() {
     use kuberaft_core::kv::access::AccessError;
-    use kuberaft_core::kv::internal::{SubmitError, compress_entry};
+    use kuberaft_core::kv::{SubmitError, compress_entry};
 
     let Payload::Command(plain) = put(1, &"text".repeat(500)) else { unreachable!("it is a put") };
     let sound = compress_entry(&plain, 1024).unwrap();

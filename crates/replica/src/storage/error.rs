@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use kuberaft_core::internal::DiskFault;
+use kuberaft_core::supervisor::DiskFault;
 use kuberaft_types::types::{GroupId, LogIndex};
 use rustix::process::{getegid, geteuid};
 
@@ -231,9 +231,9 @@ fn whose(path: &Path) -> String {
     )
 }
 
-impl From<kuberaft_core::kv::internal::ValueError> for StorageError {
-    fn from(error: kuberaft_core::kv::internal::ValueError) -> Self {
-        if error.fault == kuberaft_core::kv::internal::ValueFault::Disk {
+impl From<kuberaft_core::kv::ValueError> for StorageError {
+    fn from(error: kuberaft_core::kv::ValueError) -> Self {
+        if error.fault == kuberaft_core::kv::ValueFault::Disk {
             return Self::Disk { operation: "read", path: error.path, source: io::Error::other(error.what) };
         }
         Self::damaged(&error.path, error.what)

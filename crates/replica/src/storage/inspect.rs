@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::kv::StateRecord;
 
 use super::data_dir::{AuditRecord, Identity, exists, read_audit, read_identity};
 use super::files::OsFiles;

@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
-use kuberaft_core::plant::Planted;
-use kuberaft_core::raft::{self, AppendEntries, Entry, HardState, Payload};
+use kuberaft_core::consensus::raft_settings;
+use kuberaft_raft::{AppendEntries, Entry, HardState, Payload};
 use kuberaft_replica::parts::recovery::{RecoveredReplica, StoredReplica, recover};
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::files::OsFiles;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
 use kuberaft_replica::storage::wal;
+use kuberaft_types::internal::Planted;
 use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition, LogTime};
 
 use super::run::{CLUSTER, Model, open};
@@ -105,7 +106,7 @@ fn generations(root: &Path) -> usize {
 fn start(opened: OpenedData) -> Result<RecoveredReplica<OsFiles, SledStore>, String> {
     let OpenedData { identity, wal, recovered: found, state, lock: _lock } = opened;
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
-    recover(disk, raft::Settings::default(), 1, Instant(0)).map_err(|error| error.to_string())
+    recover(disk, raft_settings(), 1, Instant(0)).map_err(|error| error.to_string())
 }
 
 /// Whether log and checkpoint are those of the model.

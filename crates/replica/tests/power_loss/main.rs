@@ -22,10 +22,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use kuberaft_core::plant::Planted;
-
 use check::{Notable, check};
 use disk::{Disk, Luck};
+use kuberaft_types::internal::Planted;
 use run::{Run, run};
 
 const STEPS: usize = 120;
@@ -176,7 +175,7 @@ fn whatever_was_acknowledged_survives_power_loss() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bugs_of_the_log_are_found() {
-    use kuberaft_core::plant::Plant;
+    use kuberaft_types::internal::Plant;
 
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     for plant in [Plant::NoFlush, Plant::TruncationNotWritten, Plant::ResetDropsVote] {

@@ -12,10 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{StateRecord, StateView};
-use kuberaft_core::kv::{Action, Command, Condition, Txn};
-use kuberaft_core::plant::Planted;
-use kuberaft_core::raft::{AppendEntries, ApplyInput, Committed, Entry, HardState, LogInput, Payload};
+use kuberaft_core::kv::{Action, Command, Condition, StateRecord, Txn};
+use kuberaft_raft::{AppendEntries, ApplyInput, Committed, Entry, HardState, LogInput, Payload};
 use kuberaft_replica::parts::snapshot::{PendingLoads, Shelf};
 use kuberaft_replica::parts::{Apply, BatchOutput, LogOutput, ReplicaLog, SharedStore};
 use kuberaft_replica::storage::data_dir::OpenedData;
@@ -23,6 +21,7 @@ use kuberaft_replica::storage::files::OsFiles;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStagingArea, SledStore, StagingArea};
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir, Lock, NewData, Remake};
+use kuberaft_types::internal::Planted;
 use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::random::Random;

@@ -8,10 +8,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kuberaft_client::metrics::{IntGauge, Metrics, MutexMeter};
-use kuberaft_core::internal::StageTimer;
-use kuberaft_core::kv::View;
-use kuberaft_core::kv::internal::StateRecord;
-use kuberaft_core::raft::{ApplyInput, Event, Refusal, RefusalReason};
+use kuberaft_core::health::StageTimer;
+use kuberaft_core::kv::{StateRecord, View};
+use kuberaft_raft::{ApplyInput, Event, Refusal, RefusalReason};
 use kuberaft_replica::parts::archive::StateStamp;
 use kuberaft_replica::parts::turn::ApplyJob;
 use kuberaft_replica::parts::{Apply, ApplyError, BatchOutput, HistoryCut};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError, bounded};
 use kuberaft_client::metrics::{IntGauge, Metrics};
-use kuberaft_core::internal::StageTimer;
-use kuberaft_core::kv::internal::StoredBytes;
-use kuberaft_core::raft::Event;
+use kuberaft_core::health::StageTimer;
+use kuberaft_core::kv::StoredBytes;
+use kuberaft_raft::Event;
 use kuberaft_replica::parts::{BatchChanges, Checkpointer};
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::state::CheckpointStore;

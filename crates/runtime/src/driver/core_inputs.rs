@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kuberaft_core::raft::Configuration;
-use kuberaft_core::raft::internal::{Advice, Input};
+use kuberaft_raft::Configuration;
+use kuberaft_raft::internal::{Advice, Input};
 use kuberaft_replica::parts::turn::Dispatcher;
 use kuberaft_replica::parts::{Circumstances, DiskRoom, LogExtent};
 use kuberaft_types::types::{LogIndex, NodeId};

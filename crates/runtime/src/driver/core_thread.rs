@@ -13,9 +13,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bounded};
 use kuberaft_client::metrics::MutexMeter;
-use kuberaft_core::raft;
-use kuberaft_core::raft::internal::Input;
-use kuberaft_core::raft::{HaltReason, PeerStatus, RoleName};
+use kuberaft_raft::internal::Input;
+use kuberaft_raft::{HaltReason, PeerStatus, RoleName};
 use kuberaft_replica::parts::turn::{ApplyJob, Dispatcher, End, Task};
 use kuberaft_types::types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
 use tokio::sync::Notify;
@@ -258,7 +257,7 @@ pub(super) struct Offered {
 pub(super) fn status(
     (cluster_id, node_id): (ClusterId, NodeId),
     applied_index: LogIndex,
-    raft: raft::Status,
+    raft: kuberaft_raft::Status,
     peers: Arc<[PeerStatus]>,
     now: Instant,
 ) -> ReplicaStatus {
@@ -420,7 +419,7 @@ impl CoreTurns {
     }
 
     /// How far each peer is, when it is time to show it.
-    fn show_peers(&mut self, now: Instant, raft: &raft::Status) -> Option<Arc<[PeerStatus]>> {
+    fn show_peers(&mut self, now: Instant, raft: &kuberaft_raft::Status) -> Option<Arc<[PeerStatus]>> {
         if raft.role != RoleName::Leader {
             self.peers_due = now;
             return Some(Arc::default());

@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kuberaft_core::kv::View;
-use kuberaft_core::kv::internal::Relocation;
+use kuberaft_core::kv::{Relocation, View};
 use kuberaft_replica::parts::Apply;
 use kuberaft_types::types::Revision;
 

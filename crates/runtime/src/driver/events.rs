@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kuberaft_core::raft::Observation;
-use kuberaft_core::raft::internal::Succession;
+use kuberaft_raft::Observation;
+use kuberaft_raft::internal::Succession;
 use serde::Serialize;
 use tokio::sync::{broadcast, watch};
 

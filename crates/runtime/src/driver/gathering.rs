@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crossbeam_channel::TrySendError;
 use kuberaft_client::metrics::{IntCounter, Metered, Metrics, MutexMeter};
-use kuberaft_core::raft::{Refusal, RefusalReason};
+use kuberaft_raft::{Refusal, RefusalReason};
 
 use super::core_thread::CoreSender;
 use super::doorbell::Doorbell;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use crossbeam_channel::{Sender, TrySendError};
 use kuberaft_client::metrics::Metrics;
-use kuberaft_core::internal::Stage;
+use kuberaft_core::health::Stage;
 use kuberaft_core::kv;
-use kuberaft_core::raft::LatestTerms;
-use kuberaft_core::raft::internal::Succession;
+use kuberaft_raft::LatestTerms;
+use kuberaft_raft::internal::Succession;
 // What a handle's users need of the core.
-pub use kuberaft_core::raft::{
+pub use kuberaft_raft::{
     AdminRefusal, Change, Configuration, Entry, Member, NewMember, Observation, Payload, PeerStatus, Refusal,
     RefusalReason, RoleName, WriteOutcome,
 };
@@ -57,7 +57,7 @@ pub(super) struct ReplicaFeeds {
     pub(super) events: Events,
     pub(super) samples: Samples,
     pub(super) stamps: Stamps,
-    pub(super) cache: Option<Arc<kv::internal::ValueCache>>,
+    pub(super) cache: Option<Arc<kv::ValueCache>>,
     /// Behind one pointer, because handles are cloned often.
     pub(super) links: Arc<ReplicaLinks>,
 }
@@ -152,7 +152,7 @@ impl Handle {
         Self { gathering, requests, store, revision, status, feeds }
     }
 
-    pub(super) fn value_cache(&self) -> Option<&kv::internal::ValueCache> {
+    pub(super) fn value_cache(&self) -> Option<&kv::ValueCache> {
         self.feeds.cache.as_deref()
     }
 

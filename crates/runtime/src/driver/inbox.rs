@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_channel::Sender;
-use kuberaft_core::raft::{Event, Message};
+use kuberaft_core::consensus::message_size;
+use kuberaft_raft::{Event, Message};
 use kuberaft_replica::parts::snapshot;
 use kuberaft_replica::parts::snapshot::Receive;
 use kuberaft_types::types::{NodeId, ProposalId};
@@ -82,7 +83,7 @@ impl Inbox {
     /// A checked message of a peer. False if the queue is full and the message was dropped.
     #[must_use]
     pub fn deliver(&self, from: NodeId, message: Message) -> bool {
-        let bytes = size_of::<Message>() + message.load().bytes;
+        let bytes = size_of::<Message>() + message_size(&message).bytes;
         let Some(room) = self.waiting.room(bytes) else { return false };
         self.messages.try_send(FromPeer(Event::Message { from, message }, Some(room))).is_ok()
     }
@@ -130,7 +131,7 @@ pub fn note_news(replica: &super::Handle, inbox: &Inbox, peer: NodeId, news: Pee
 mod tests {
     use bytes::Bytes;
     use crossbeam_channel::bounded;
-    use kuberaft_core::raft::Signal;
+    use kuberaft_raft::Signal;
     use kuberaft_replica::parts::snapshot::{Chunk, Header, SnapshotRefused};
 
     use super::*;

@@ -5,8 +5,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use kuberaft_client::metrics::Metrics;
-use kuberaft_core::internal::Stage;
-use kuberaft_core::kv::internal::stored_bytes;
+use kuberaft_core::health::Stage;
 use kuberaft_replica::parts::recovery::RecoveredReplica;
 use kuberaft_replica::parts::turn::{Credits, LaneLimits};
 use kuberaft_replica::parts::{Apply, ReplicaLog, ReplicaParts, SharedStore, StartSettings, start_replica};
@@ -76,7 +75,7 @@ fn start_settings(settings: &DriverSettings, lanes: LaneLimits) -> StartSettings
 
 fn new_feeds(state: &impl CheckpointStore, apply: &Apply) -> ReplicaFeeds {
     // Before the first look at the free space, which decides whether the room for a rewrite is held.
-    let checkpoints = Arc::new(CheckpointReport::of(state, stored_bytes(&apply.store())));
+    let checkpoints = Arc::new(CheckpointReport::of(state, apply.store().stored_bytes()));
     let links = Arc::new(ReplicaLinks { checkpoints, ..ReplicaLinks::default() });
     ReplicaFeeds { cache: state.value_cache(), links, ..ReplicaFeeds::default() }
 }

@@ -8,8 +8,9 @@ use std::time::Instant;
 
 use crossbeam_channel::Sender;
 use kuberaft_client::metrics::IntGauge;
-use kuberaft_core::internal::{Ration, StageTimer};
-use kuberaft_core::raft::Event;
+use kuberaft_core::health::StageTimer;
+use kuberaft_core::supervisor::Ration;
+use kuberaft_raft::Event;
 use kuberaft_replica::parts::{DiskVerdict, LogOutput, ReplicaLog};
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::state::CheckpointStore;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
-use kuberaft_core::kv::internal::SubmitResult;
-use kuberaft_core::raft::{AdminRefusal, Event, LogInput, Refusal};
+use kuberaft_core::kv::SubmitResult;
+use kuberaft_raft::{AdminRefusal, Event, LogInput, Refusal};
 use kuberaft_replica::parts::LogPage;
 use kuberaft_replica::parts::snapshot::Cut;
 pub(super) use kuberaft_replica::parts::turn::{Completion, Request};

@@ -56,8 +56,8 @@ pub use handle::{
     Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, WriteSource, unix_ms,
 };
 pub use inbox::Inbox;
-use kuberaft_core::raft::Message;
-pub use kuberaft_core::raft::internal::ElectionCause;
+use kuberaft_raft::Message;
+pub use kuberaft_raft::internal::ElectionCause;
 use kuberaft_replica::storage::space::Space;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_types::types::NodeId;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kuberaft_client::metrics::{IntGauge, Metrics, MutexMeter};
-use kuberaft_core::raft::internal::{rejects_growth, succession};
-use kuberaft_core::raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
+use kuberaft_raft::internal::{rejects_growth, succession};
+use kuberaft_raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
 use kuberaft_replica::parts::Core;
 use kuberaft_replica::parts::turn::WriteStages;
 use kuberaft_types::types::{Instant, LogIndex, NodeId};

@@ -7,7 +7,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use kuberaft_core::raft::{Message, MessageSummary, Signal};
+use kuberaft_core::consensus::message_size;
+use kuberaft_raft::{Message, MessageSummary, Signal};
 use kuberaft_types::types::{Instant, NodeId};
 use serde::Serialize;
 use tokio::sync::broadcast;
@@ -96,7 +97,7 @@ impl Samples {
             if !samples.is_watched() {
                 return send(to, message);
             }
-            let (summary, entries) = (message.summary(), message.load().items);
+            let (summary, entries) = (message.summary(), message_size(&message).items);
             let is_election = is_of_election(&message);
             let is_sent = send(to, message);
             if is_sent {
@@ -172,7 +173,7 @@ impl Drop for SampleStream {
 /// Whether the message is part of an election: there are few of them, and each one counts.
 fn is_of_election(message: &Message) -> bool {
     match message {
-        Message::Promise(promise) => matches!(promise, kuberaft_core::raft::Promise::VoteGranted { .. }),
+        Message::Promise(promise) => matches!(promise, kuberaft_raft::Promise::VoteGranted { .. }),
         Message::Signal(signal) => matches!(
             signal,
             Signal::PreVote(_)
@@ -250,7 +251,7 @@ mod tests {
     fn samples_are_flat_json() {
         let message: Message =
             Signal::Forward { proposals: vec![(ProposalId(1), bytes::Bytes::new())] }.into();
-        let (summary, entries) = (message.summary(), message.load().items);
+        let (summary, entries) = (message.summary(), message_size(&message).items);
         let sample = Sample { time_ms: 9, to: NodeId(10), summary, entries, left_out: 2 };
         let json = serde_json::to_string(&sample).unwrap();
         assert_eq!(

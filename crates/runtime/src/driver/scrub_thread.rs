@@ -5,10 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::{
-    GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, ValueError, ValueFault, scrub_rows,
-};
+use kuberaft_core::kv::{GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, Row, ValueError, ValueFault, scrub_rows};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::data_dir::ScrubPlace;
 use kuberaft_replica::storage::files::Files;

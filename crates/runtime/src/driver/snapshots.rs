@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crossbeam_channel::Sender;
 use kuberaft_client::metrics::Metrics;
-use kuberaft_core::internal::{Ration, SnapshotIntake};
+use kuberaft_core::supervisor::{Ration, SnapshotIntake};
 use kuberaft_replica::parts::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::state::CheckpointStore;

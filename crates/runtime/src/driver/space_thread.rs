@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use kuberaft_client::metrics::{IntGauge, Metrics};
-use kuberaft_core::internal::Ration;
-use kuberaft_core::raft::Event;
+use kuberaft_core::supervisor::Ration;
+use kuberaft_raft::Event;
 use kuberaft_replica::parts::{DiskMeasurement, DiskPolicy, DiskVerdict};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::space::{SpaceChange, Volume};

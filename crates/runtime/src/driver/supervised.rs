@@ -3,11 +3,10 @@
 use std::ops::Index;
 use std::sync::{Arc, Mutex};
 
-use kuberaft_core::internal::{
-    KnownDamage, Ration, ReplicaFacts, SnapshotIntake, Stage, StageTimer, StorageFacts,
-};
-use kuberaft_core::kv::internal::{Repairs, stored_bytes, verify_values};
-use kuberaft_core::raft::internal::{Advice, Succession};
+use kuberaft_core::health::{Stage, StageTimer};
+use kuberaft_core::kv::{Repairs, verify_values};
+use kuberaft_core::supervisor::{KnownDamage, Ration, ReplicaFacts, SnapshotIntake, StorageFacts};
+use kuberaft_raft::internal::{Advice, Succession};
 use kuberaft_replica::parts::expected_disk_bytes;
 use kuberaft_replica::storage::state::SledStagingArea;
 use tokio::sync::Notify;
@@ -147,7 +146,7 @@ impl<'a> SupervisedReplica<'a> {
     #[must_use]
     pub fn copy_bytes(self) -> Option<u64> {
         let store = self.0.store()?;
-        let bytes = stored_bytes(&store).0;
+        let bytes = store.stored_bytes().0;
         // Value files take their content once, and sled up to 2.5 times, plus two segments.
         let taken = bytes / 16 * 17 + store.resident_bytes() / 2 * 3 + (8 << 20);
         let held = self.0.links().checkpoints.rewrite_bytes();

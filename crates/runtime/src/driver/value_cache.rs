@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::{Caching, ValueCache, load_rows};
-use kuberaft_core::kv::{Row, View};
+use kuberaft_core::kv::{Caching, Row, ValueCache, View, load_rows};
 
 /// The cache is filled with this much at a time, and a pause in between, which leaves the disk to requests.
 const WARM_BYTES: usize = 1 << 20;

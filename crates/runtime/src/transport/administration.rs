@@ -8,7 +8,7 @@ use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, JoinOrigin, Local, ToLeader,
     check_new_member, check_peer_addr,
 };
-use kuberaft_core::raft::{Change, NewMember};
+use kuberaft_raft::{Change, NewMember};
 use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex, NodeId};
 use tonic::Status;
 

@@ -2,8 +2,10 @@
 //! a message that passes cannot break an assumption of the core.
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{command_bytes, proposed_bytes};
-use kuberaft_core::raft::{
+use kuberaft_core::consensus::message_size;
+use kuberaft_core::kv::command_bytes;
+use kuberaft_core::wall_time::proposed_bytes;
+use kuberaft_raft::{
     Append, Entry, Message, MessageSize, NUMBER_MAX, Payload, PayloadError, Promise, Refusal, RefusalReason,
     STATE_DIGESTS_MAX, Signal, Unfit, VoteRequest, WriteOutcome,
 };
@@ -96,7 +98,7 @@ impl proto::Route {
 
 /// What the message takes on the wire at most, in bytes; exact within a few bytes an item, unless values are compressed.
 pub(super) fn size_bytes(message: &Message) -> usize {
-    let MessageSize { items, bytes } = message.load();
+    let MessageSize { items, bytes } = message_size(&message);
     bytes + (items + 2) * ITEM_OVERHEAD_BYTES
 }
 

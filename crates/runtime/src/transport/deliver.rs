@@ -1,6 +1,6 @@
 //! From a frame to messages for the core: all checks of what a stream carries.
 
-use kuberaft_core::raft::Message;
+use kuberaft_raft::Message;
 use kuberaft_replica::parts::admission;
 use kuberaft_types::types::{FeatureLevel, NodeId};
 use tonic::Status;

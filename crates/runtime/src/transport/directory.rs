@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use kuberaft_core::internal::PeerLink;
-use kuberaft_core::membership::internal::MemberSilence;
+use kuberaft_core::membership::MemberSilence;
+use kuberaft_core::supervisor::PeerLink;
 use kuberaft_types::types::{FeatureLevel, NodeId};
 use tokio::sync::watch;
 

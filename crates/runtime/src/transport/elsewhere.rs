@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_core::membership::internal::PlaceInquiry;
+use kuberaft_core::membership::{AdminError, Astray, HelloAnswer, InitialCluster, PlaceInquiry, astray};
 #[doc(inline)]
-pub use kuberaft_core::membership::internal::{MembershipProblem, MembershipQuery, Misplacement};
-use kuberaft_core::membership::{AdminError, Astray, HelloAnswer, InitialCluster, astray};
+pub use kuberaft_core::membership::{MembershipProblem, MembershipQuery, Misplacement};
 
 use super::administration::Asker;
 use super::dial::Resolver;

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kuberaft_core::consensus::{KV_COMMANDS, raft_settings};
 use kuberaft_core::kv::{Command, Condition, Txn};
-use kuberaft_core::raft;
-use kuberaft_core::raft::{
-    ApplyInput, Configuration, Entry, Event, HaltReason, HardState, LogInput, Member, Message, Payload, Raft,
-    Settings,
+use kuberaft_raft::{
+    ApplyInput, Configuration, Entry, Event, HaltReason, HardState, LogInput, Member, Message, Payload,
 };
 use kuberaft_replica::parts::snapshot::Chunk;
 use kuberaft_replica::parts::{Core, CoreOutput, snapshot};
@@ -31,7 +30,7 @@ fn node(now: Instant, is_leader: bool) -> Option<Core> {
     let voters: BTreeMap<_, _> = (1..=3).map(member).collect();
     let configuration = Arc::new(Configuration { voters, ..Configuration::default() });
     let position = |index, term| LogPosition { index: LogIndex(index), term: Term(term) };
-    let recovered = raft::RecoveredState {
+    let recovered = kuberaft_raft::RecoveredState {
         last: position(COMMITTED + 1, 2),
         time: LogTime(6),
         runs: vec![position(1, 1), position(4, 2)],
@@ -39,18 +38,18 @@ fn node(now: Instant, is_leader: bool) -> Option<Core> {
         applied: LogIndex(COMMITTED),
         digest: Some(StateDigest { scheme: 1, value: 7 }),
         tail: vec![entry(COMMITTED + 1, 2, command())],
-        ..raft::RecoveredState::default()
+        ..kuberaft_raft::RecoveredState::default()
     };
     let hard_state = HardState { term: Term(2), voted_for: None };
-    let raft = Raft::new(now, NodeId(1), Settings::default(), 7, hard_state, recovered).ok()?;
+    let raft = KV_COMMANDS.start(now, NodeId(1), raft_settings(), 7, hard_state, recovered).ok()?;
     let mut core = Core::new(raft, LogIndex(COMMITTED));
     if is_leader {
         // Two others' votes, as soon as the own one is durable.
         let later = core.raft().next_deadline();
         handle(&mut core, later, [Event::Timeout]);
-        let granted = raft::Signal::PreVoteGranted { term: Term(3) };
+        let granted = kuberaft_raft::Signal::PreVoteGranted { term: Term(3) };
         handle(&mut core, later, [2, 3].map(|from| message(from, granted.clone().into())));
-        let granted = raft::Promise::VoteGranted { term: Term(3) };
+        let granted = kuberaft_raft::Promise::VoteGranted { term: Term(3) };
         handle(&mut core, later, [message(2, granted.into())]);
     }
     Some(core)
@@ -163,7 +162,7 @@ pub fn snapshot_samples() -> Vec<Vec<u8>> {
 pub fn frame_samples() -> Vec<Vec<u8>> {
     let term = Term(3);
     let prev = LogPosition { index: LogIndex(COMMITTED + 1), term: Term(2) };
-    let append = raft::Append {
+    let append = kuberaft_raft::Append {
         term,
         session: Session(1),
         prev,
@@ -173,31 +172,32 @@ pub fn frame_samples() -> Vec<Vec<u8>> {
         unheard: true,
         election_timeout_ms: 700,
     };
-    let vote = raft::VoteRequest { term: Term(4), last: prev, transfer: true, election_timeout_ms: 700 };
+    let vote =
+        kuberaft_raft::VoteRequest { term: Term(4), last: prev, transfer: true, election_timeout_ms: 700 };
     let answers = vec![(kuberaft_types::types::ProposalId(1), Ok(prev))];
     let digests = vec![(LogIndex(COMMITTED), StateDigest { scheme: 1, value: 8 })];
     let (session, round, match_index, stickiness_ms) = (Session(1), 1, LogIndex(6), 0);
     let id = kuberaft_types::types::ReadId(1);
-    let signals: Vec<raft::Signal> = vec![
-        raft::Signal::PreVote(vote.clone()),
-        raft::Signal::RequestVote(vote),
-        raft::Signal::PreVoteGranted { term },
-        raft::Signal::VoteRefused { term: Term(4), pre_vote: false },
-        raft::Signal::Append(append),
-        raft::Signal::AppendRejected { term, session, prev, hint: LogPosition::default() },
-        raft::Signal::RoundEcho { term, session, round, stickiness_ms },
-        raft::Signal::Forward { proposals: vec![(kuberaft_types::types::ProposalId(1), command())] },
-        raft::Signal::Forwarded { answers },
-        raft::Signal::ReadIndex { id },
-        raft::Signal::ReadIndexAt { id, term, index: LogIndex(6) },
-        raft::Signal::ReadIndexRefused { id },
-        raft::Signal::TimeoutNow { term },
-        raft::Signal::LostData { term, session, match_index },
-        raft::Signal::StateDigests { digests },
+    let signals: Vec<kuberaft_raft::Signal> = vec![
+        kuberaft_raft::Signal::PreVote(vote.clone()),
+        kuberaft_raft::Signal::RequestVote(vote),
+        kuberaft_raft::Signal::PreVoteGranted { term },
+        kuberaft_raft::Signal::VoteRefused { term: Term(4), pre_vote: false },
+        kuberaft_raft::Signal::Append(append),
+        kuberaft_raft::Signal::AppendRejected { term, session, prev, hint: LogPosition::default() },
+        kuberaft_raft::Signal::RoundEcho { term, session, round, stickiness_ms },
+        kuberaft_raft::Signal::Forward { proposals: vec![(kuberaft_types::types::ProposalId(1), command())] },
+        kuberaft_raft::Signal::Forwarded { answers },
+        kuberaft_raft::Signal::ReadIndex { id },
+        kuberaft_raft::Signal::ReadIndexAt { id, term, index: LogIndex(6) },
+        kuberaft_raft::Signal::ReadIndexRefused { id },
+        kuberaft_raft::Signal::TimeoutNow { term },
+        kuberaft_raft::Signal::LostData { term, session, match_index },
+        kuberaft_raft::Signal::StateDigests { digests },
     ];
     let promises: Vec<Message> = vec![
-        raft::Promise::VoteGranted { term }.into(),
-        raft::Promise::Appended { term, session, match_index, round, stickiness_ms }.into(),
+        kuberaft_raft::Promise::VoteGranted { term }.into(),
+        kuberaft_raft::Promise::Appended { term, session, match_index, round, stickiness_ms }.into(),
     ];
     let messages = signals.into_iter().map(Message::from).chain(promises).map(super::convert::to_wire);
     let frame = |message| proto::Frame { messages: vec![message], ..proto::Frame::default() };

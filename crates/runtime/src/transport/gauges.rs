@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use kuberaft_core::internal::LinkTraffic;
+use kuberaft_core::health::LinkTraffic;
 use kuberaft_types::types::NodeId;
 
 use super::arrivals::Arrivals;

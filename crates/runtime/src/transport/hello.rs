@@ -1,7 +1,7 @@
 //! What a node says of itself, from the wire.
 
 use kuberaft_core::membership::{HelloAnswer, RemovedBy};
-use kuberaft_core::raft::{Configuration, MEMBERS_MAX};
+use kuberaft_raft::{Configuration, MEMBERS_MAX};
 use kuberaft_types::types::{ClusterId, LogIndex, Name, NodeId};
 
 use super::proto;

@@ -1,7 +1,7 @@
 //! Carries what members know about the holders of locks.
 
 use bytes::Bytes;
-use kuberaft_core::raft::Configuration;
+use kuberaft_raft::Configuration;
 use kuberaft_types::types::{NodeId, Revision};
 use tonic::Status;
 

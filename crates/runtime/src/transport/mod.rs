@@ -71,7 +71,7 @@ pub use crate::transport::witness::{Testify, Witness};
 
 /// What a peer makes of a message: encoded, decoded and checked; `None` if its checks refuse it. For the simulator.
 #[must_use]
-pub fn carried(message: kuberaft_core::raft::Message) -> Option<kuberaft_core::raft::Message> {
+pub fn carried(message: kuberaft_raft::Message) -> Option<kuberaft_raft::Message> {
     convert::from_wire(convert::to_wire(message)).ok()
 }
 

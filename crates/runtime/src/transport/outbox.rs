@@ -7,8 +7,8 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use kuberaft_client::metrics::{IntCounter, IntGauge};
-use kuberaft_core::kv::internal::proposed_bytes;
-use kuberaft_core::raft::{Message, Payload, Signal};
+use kuberaft_core::wall_time::proposed_bytes;
+use kuberaft_raft::{Message, Payload, Signal};
 use kuberaft_types::types::ProposalId;
 use tokio_stream::Stream;
 

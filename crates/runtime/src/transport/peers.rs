@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use kuberaft_client::metrics::{IntCounter, Metrics};
-use kuberaft_core::internal::Bulletin;
+use kuberaft_core::bulletin::Bulletin;
 use kuberaft_core::membership::Local;
-use kuberaft_core::raft::Message;
+use kuberaft_raft::Message;
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_types::types;
 use kuberaft_types::types::{ClusterId, NodeId, ProposalId};

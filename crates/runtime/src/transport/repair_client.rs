@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kuberaft_core::internal::Soundness;
-use kuberaft_core::kv::internal::{PeerCopy, ValueName, ValuePeers};
+use kuberaft_core::kv::{PeerCopy, ValueName, ValuePeers};
+use kuberaft_core::supervisor::Soundness;
 use kuberaft_types::types::NodeId;
 use tokio::time::timeout;
 use tonic::Code;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
 use kuberaft_client::metrics::Metrics;
-use kuberaft_core::internal::{MemberState, News, Soundness};
-use kuberaft_core::kv::internal::{PeerCopy, ValueName, copy_for_peer};
+use kuberaft_core::kv::{PeerCopy, ValueName, copy_for_peer};
+use kuberaft_core::supervisor::{MemberState, News, Soundness};
 use kuberaft_types::types::{NodeId, Revision, RowRevision};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
-use kuberaft_core::membership::internal::MemberSilence;
+use kuberaft_core::membership::MemberSilence;
 use kuberaft_types::types::NodeId;
 use tokio::sync::Semaphore;
 use tonic::Status;

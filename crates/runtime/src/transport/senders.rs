@@ -8,7 +8,7 @@ use std::time::Duration;
 use kuberaft_client::tls::Proof;
 use kuberaft_core::membership;
 use kuberaft_core::membership::{ContactRefused, Permission, SenderStep, Standing};
-use kuberaft_core::raft::{Message, Signal};
+use kuberaft_raft::{Message, Signal};
 use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::sync::Semaphore;
 use tonic::{Status, Streaming};

@@ -9,7 +9,7 @@ use kuberaft_core::membership::{
     Administrator, Bootstrap, BootstrapInput, BootstrapRecord, BootstrapStep, ContactRefused, Formed,
     HelloAnswer, Intent, Local, Standing,
 };
-use kuberaft_core::raft::{Configuration, MEMBERS_MAX, Message};
+use kuberaft_raft::{Configuration, MEMBERS_MAX, Message};
 use kuberaft_replica::parts::snapshot::Receive;
 use kuberaft_types::types::{ClusterId, FeatureLevel, Instant, Name, NodeId};
 use tokio::sync::{Mutex, Semaphore, watch};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_client::tls::PeerTls;
-use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_core::consensus::FEATURE_LEVEL;
 use kuberaft_types::types::FeatureLevel;
 
 use super::AdmissionSettings;

@@ -1,6 +1,6 @@
 //! What is said of snapshots, to and from the wire, checked as all that comes in is.
 
-use kuberaft_core::raft::{Configuration, Snapshot};
+use kuberaft_raft::{Configuration, Snapshot};
 use kuberaft_replica::parts::snapshot::{CHUNK_BYTES_MAX, Chunk, Header, SNAPSHOT_BYTES_MAX};
 use kuberaft_types::types::{LogIndex, LogTime, Revision, Session, Term};
 
@@ -82,7 +82,7 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use kuberaft_core::raft::Member;
+    use kuberaft_raft::Member;
     use kuberaft_types::types::{ClusterId, LogPosition, NodeId};
 
     use super::*;

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use kuberaft_core::internal::TcpSample;
+use kuberaft_core::health::TcpSample;
 use tokio::net::TcpStream;
 
 // The places of fields in Linux's `struct tcp_info`, in words of four bytes. libc's definition depends on the C library, and may

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use kuberaft_core::membership::internal::Testimony;
-use kuberaft_core::raft::internal::Promised;
+use kuberaft_core::membership::Testimony;
+use kuberaft_raft::internal::Promised;
 use kuberaft_types::types::{ClusterId, NodeId};
 use tokio::sync::broadcast;
 

@@ -5,7 +5,6 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kuberaft_core::raft;
 use kuberaft_node::logging::FilterSettings;
 use kuberaft_types::types::{Address, Name};
 
@@ -148,13 +147,15 @@ impl SettingsBuilder {
     }
 }
 
-fn check_raft(settings: &raft::Settings) -> Result<(), SettingError> {
+fn check_raft(settings: &kuberaft_raft::Settings) -> Result<(), SettingError> {
     settings.check().map_err(|error| {
         let setting = match error {
-            raft::SettingsError::Heartbeat { .. } => Setting::HeartbeatInterval,
-            raft::SettingsError::LeaseWithoutCheckQuorum => Setting::LeaseReads,
-            raft::SettingsError::ClockDrift(_) => Setting::ClockDriftPpm,
-            raft::SettingsError::Zero(limit) => unreachable!("no setting changes {limit}, and it is zero"),
+            kuberaft_raft::SettingsError::Heartbeat { .. } => Setting::HeartbeatInterval,
+            kuberaft_raft::SettingsError::LeaseWithoutCheckQuorum => Setting::LeaseReads,
+            kuberaft_raft::SettingsError::ClockDrift(_) => Setting::ClockDriftPpm,
+            kuberaft_raft::SettingsError::Zero(limit) => {
+                unreachable!("no setting changes {limit}, and it is zero")
+            }
         };
         SettingProblem::Raft(error).of(setting)
     })

@@ -5,7 +5,6 @@ use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use kuberaft_core::raft;
 use kuberaft_node::credentials::JwtError;
 use kuberaft_node::logging::FilterError;
 use kuberaft_types::internal::{on_one_line, shortened, shown_name};
@@ -56,7 +55,7 @@ pub enum SettingProblem {
     },
     SegmentBytes(Size),
     Retention(String),
-    Raft(raft::SettingsError),
+    Raft(kuberaft_raft::SettingsError),
     LogFilter(FilterError),
     Jwt(JwtError),
     /// With the message of [`IssuerSettings::read`](kuberaft_node::credentials::IssuerSettings::read).

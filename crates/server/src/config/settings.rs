@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use kuberaft_client::tls::TlsSettings;
-use kuberaft_core::raft;
+use kuberaft_core::consensus::raft_settings;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
 use kuberaft_node::logging::FilterSettings;
 use kuberaft_node::service::ServiceSettings;
@@ -48,7 +48,7 @@ pub struct NodeSettings {
     /// The peer address to tell others; `None` for a node that was started alone on a wildcard.
     pub advertise_peer_addr: Option<Address>,
     /// Timing and limits of consensus; passed its own check.
-    pub raft: raft::Settings,
+    pub raft: kuberaft_raft::Settings,
     /// Limits and times of requests. What depends on the machine or on other settings is filled in at the start.
     pub service: ServiceSettings,
     /// Checkpoints, scrubs and the disk reserve.
@@ -138,7 +138,7 @@ impl Default for NodeSettings {
             etcd_addr: None,
             advertise_client_addr: Some(loopback(7001)),
             advertise_peer_addr: Some(loopback(7000)),
-            raft: raft::Settings::default(),
+            raft: raft_settings(),
             service: ServiceSettings::default(),
             driver: DriverSettings::default(),
             allowed_hosts: Vec::new(),

@@ -8,8 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::value_parser;
-use kuberaft_core::internal::{TEST_LEVEL, is_supported};
-use kuberaft_core::raft;
+use kuberaft_core::bulletin::{TEST_LEVEL, is_supported};
 use kuberaft_node::api::http::AllowedHost;
 use kuberaft_types::types::{FeatureLevel, Name};
 
@@ -598,7 +597,9 @@ impl Setting {
 fn known_level(text: &str) -> Result<FeatureLevel, String> {
     let level = text.parse().ok().map(FeatureLevel);
     let known = level.filter(|level| is_supported(*level));
-    known.ok_or_else(|| format!("expected 0 to {}, or {TEST_LEVEL} for tests", raft::FEATURE_LEVEL))
+    known.ok_or_else(|| {
+        format!("expected 0 to {}, or {TEST_LEVEL} for tests", kuberaft_core::consensus::FEATURE_LEVEL)
+    })
 }
 
 fn window(text: &str) -> Result<Option<Duration>, &'static str> {

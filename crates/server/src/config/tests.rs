@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kuberaft_client::tls::{PeerSource, SecretSource};
-use kuberaft_core::raft;
+use kuberaft_core::consensus::raft_settings;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
 use kuberaft_runtime::driver;
 
@@ -53,7 +53,7 @@ fn defaults_are_a_cluster_of_one() {
     assert_eq!(config.initial_cluster.peers().len(), 1);
     assert_eq!(config.initial_cluster.peers()[0].address, config.peer_addr);
     assert_eq!(config.data_dir, PathBuf::from("./kuberaft-data/1"));
-    assert_eq!(config.raft, raft::Settings::default());
+    assert_eq!(config.raft, raft_settings());
     assert_eq!(config.service.request_timeout, Duration::from_secs(5));
     assert_eq!(config.service.value_bytes_max, 1_572_864);
     assert_eq!(config.lock_timeout, Some(Duration::from_secs(10)));

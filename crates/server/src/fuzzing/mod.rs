@@ -58,8 +58,8 @@ const TARGETS: &[FuzzTarget] = &[
     },
     FuzzTarget {
         name: "compressed",
-        run: kv::internal::fuzzing::compressed,
-        samples: kv::internal::fuzzing::samples,
+        run: kv::compression_fuzzing::compressed,
+        samples: kv::compression_fuzzing::samples,
     },
 ];
 
@@ -91,7 +91,7 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    use kuberaft_core::random::Random;
+    use kuberaft_types::internal::Random;
 
     use super::*;
 

@@ -10,11 +10,10 @@ use futures_util::StreamExt;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
-use kuberaft_core::internal::{
-    Condition, Course, FindingCode, News, ReleaseStep, ReleaseView, ReplicaFacts, Steering, ZoneSpread,
-};
+use kuberaft_core::health::{Condition, FindingCode};
 use kuberaft_core::membership::latch::Latch;
 use kuberaft_core::membership::{AdminRequest, Pod, is_majority_on_one_node, latch};
+use kuberaft_core::supervisor::{Course, News, ReleaseStep, ReleaseView, ReplicaFacts, Steering, ZoneSpread};
 use kuberaft_node::service::{RequestError, Service};
 use kuberaft_runtime::driver;
 use kuberaft_runtime::driver::{Change, ReplicaStatus, replica_facts};

@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use kuberaft_core::internal::{GracePeriod, MemberProcess, PodFacts, Restarts};
 use kuberaft_core::membership::Pod;
+use kuberaft_core::supervisor::{GracePeriod, MemberProcess, PodFacts, Restarts};
 
 use super::release::CONTAINER;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::rbac::v1::RoleBinding;
-use kuberaft_core::internal::{PodFacts, RepairStep, RolloutRepair};
+use kuberaft_core::supervisor::{PodFacts, RepairStep, RolloutRepair};
 
 use super::pod::facts;
 use super::release::Release;

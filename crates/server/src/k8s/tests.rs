@@ -405,7 +405,7 @@ async fn an_event_goes_to_the_api_group_that_the_role_covers() {
 async fn a_denial_tells_a_stopping_pod_nothing() {
     let server = ApiServer::start().await;
     server.fail("GET", "statefulsets", Fault::Status(403), 1);
-    assert_eq!(kube(&server).fate().await, kuberaft_core::internal::PodFate::Unanswered);
+    assert_eq!(kube(&server).fate().await, kuberaft_core::supervisor::PodFate::Unanswered);
 }
 
 #[tokio::test]

@@ -10,8 +10,8 @@ use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, ResourceExt};
-use kuberaft_core::internal::{MemberProcess, PodFacts, PodFate, ReleaseView, Staging};
 use kuberaft_core::membership::{Pod, Workload};
+use kuberaft_core::supervisor::{MemberProcess, PodFacts, PodFate, ReleaseView, Staging};
 use kuberaft_runtime::driver::Configuration;
 
 use super::departure::has_lost_name;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use kuberaft_core::membership::{InitialCluster, InitialMember};
-use kuberaft_core::raft::{Configuration, Member};
+use kuberaft_raft::{Configuration, Member};
 use kuberaft_runtime::dialled;
 use kuberaft_runtime::transport::{PeerDirectory, Resolver};
 use kuberaft_types::types::{Name, NodeId};

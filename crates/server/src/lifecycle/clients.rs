@@ -1,6 +1,5 @@
 //! What the client port is told of this node's settings and surroundings.
 
-use kuberaft_core::raft;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings, HttpSettings, PlaygroundQuery, Scenarios};
 use kuberaft_node::service::ServiceSettings;
 use kuberaft_sim::scenario::{PlaygroundScript, SCENARIOS, Scenario};
@@ -33,8 +32,8 @@ pub(super) fn service_settings(config: &NodeSettings) -> ServiceSettings {
 
 /// The core's settings, with what it may keep of entries that are not committed and applied yet: a member has as much again
 /// where apply or the disk is behind.
-pub(super) fn raft_settings(config: &NodeSettings) -> raft::Settings {
-    raft::Settings { uncommitted_bytes_max: part(32, 32 << 20, 64 << 20), ..config.raft.clone() }
+pub(super) fn raft_settings(config: &NodeSettings) -> kuberaft_raft::Settings {
+    kuberaft_raft::Settings { uncommitted_bytes_max: part(32, 32 << 20, 64 << 20), ..config.raft.clone() }
 }
 
 /// Each listener counts its own connections.

@@ -5,7 +5,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 
-use kuberaft_core::internal::News;
+use kuberaft_core::supervisor::News;
 use kuberaft_replica::storage::set_aside;
 use kuberaft_runtime::driver::RunningReplica;
 use kuberaft_types::types::LogIndex;

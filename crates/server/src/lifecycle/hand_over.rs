@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::choose_successor;
+use kuberaft_core::supervisor::choose_successor;
 use kuberaft_node::service::Service;
 use kuberaft_runtime::driver::{AdminRefusal, Handle, replica_facts};
 use tokio::time::{Instant, sleep};

@@ -273,7 +273,7 @@ impl Joining {
         let (mut recovered, lock) = recovery::recover((data, self.restart.has_state), config).await?;
         service.set_waiting(Some("asking the other members whether this node's data is up to date".into()));
         let status = recovered.core.raft().status(driver::now());
-        let before_log = kuberaft_core::raft::internal::before_log(recovered.core.raft());
+        let before_log = kuberaft_raft::internal::before_log(recovered.core.raft());
         match self.ask_before_start(formed.cluster_id, status).await {
             Ok(caution) => recovered.core.heed(caution),
             Err(verdict) => {

@@ -1,5 +1,5 @@
 //! Finds out whether the cluster has moved on without this directory before the replica starts, and carries out such a
-//! verdict. The decisions are those of [`membership::internal`](kuberaft_core::membership::internal).
+//! verdict. The decisions are those of [`membership::internal`](kuberaft_core::membership).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use kuberaft_core::internal::names_to_ask;
-use kuberaft_core::membership::internal::{
-    Lineage, LogSummary, Testimony, Verdict, awaited_at_start, is_bystander, on_call, on_call_when_empty,
-    on_start,
+use kuberaft_core::membership::{
+    InitialCluster, Lineage, Local, LogSummary, Testimony, Verdict, awaited_at_start, is_bystander, on_call,
+    on_call_when_empty, on_start,
 };
-use kuberaft_core::membership::{InitialCluster, Local};
-use kuberaft_core::raft::Status;
-use kuberaft_core::raft::internal::{Caution, Promised};
+use kuberaft_core::supervisor::names_to_ask;
+use kuberaft_raft::Status;
+use kuberaft_raft::internal::{Caution, Promised};
 use kuberaft_replica::storage::data_dir::{
     displace, fork_path, record_fork, record_successor, recorded_fork, recorded_successor, successor_path,
 };

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kuberaft_core::internal::EarlierStarts;
+use kuberaft_core::supervisor::EarlierStarts;
 use kuberaft_node::logging::Lines;
 use kuberaft_runtime::supervision::ThreadMonitor;
 use kuberaft_runtime::time_slice;

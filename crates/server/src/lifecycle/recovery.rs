@@ -2,8 +2,6 @@
 
 use std::io;
 
-use kuberaft_core::plant::Planted;
-use kuberaft_core::raft;
 use kuberaft_replica::parts::recover_on_disk;
 use kuberaft_replica::parts::recovery::{RecoveredReplica, RecoveryError, StoredReplica};
 use kuberaft_replica::storage::data_dir::{OpenedData, open_without_state};
@@ -12,6 +10,7 @@ use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
 use kuberaft_replica::storage::wal::TornTail;
 use kuberaft_replica::storage::{DataDir, Lock};
 use kuberaft_runtime::driver;
+use kuberaft_types::internal::Planted;
 
 use super::{ServerError, clients, memory};
 use crate::config::NodeSettings;
@@ -34,7 +33,7 @@ pub(super) async fn recover(
 
 fn read(
     opened: OpenedData,
-    settings: raft::Settings,
+    settings: kuberaft_raft::Settings,
     cache_bytes: usize,
     repairs: bool,
 ) -> Result<(RecoveredReplica<OsFiles, SledStore>, Lock), ServerError> {

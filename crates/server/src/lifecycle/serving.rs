@@ -5,8 +5,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::internal::{DiskFault, Ending, ExitWait};
-use kuberaft_core::kv::internal::ApplyHold;
+use kuberaft_core::kv::ApplyHold;
+use kuberaft_core::supervisor::{DiskFault, Ending, ExitWait};
 use kuberaft_replica::storage::data_dir::is_state_error;
 use kuberaft_replica::storage::{Lock, StorageError};
 use kuberaft_runtime::driver;

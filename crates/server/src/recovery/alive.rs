@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kuberaft_client::metrics::Metrics;
 use kuberaft_client::tls::{PeerSource, PeerTls, Port};
 use kuberaft_core::membership::{HelloAnswer, InitialCluster, InitialMember, Local};
-use kuberaft_core::raft::{Configuration, Member};
+use kuberaft_raft::{Configuration, Member};
 use kuberaft_replica::storage::Identity;
 use kuberaft_runtime::transport;
 use kuberaft_runtime::transport::{Silence, who_answers};

@@ -13,7 +13,7 @@ pub use alive::{OtherMember, PeerPods, PeerSources, Presence};
 use kuberaft_backup::{Ownership, RestoreError, Succession, new_cluster_id};
 use kuberaft_client::tls::TlsError;
 use kuberaft_core::membership::{InitialClusterError, Refounding, RefoundingSource, refound};
-use kuberaft_core::raft::{Configuration, Snapshot};
+use kuberaft_raft::{Configuration, Snapshot};
 use kuberaft_replica::parts::Unappliable;
 use kuberaft_replica::parts::recovery::{StoredReplica, Survivor, SurvivorError, survivor};
 use kuberaft_replica::storage::data_dir::{OpenedData, open_removed};

@@ -6,11 +6,11 @@ use std::task::{Context, Poll, Waker};
 use kuberaft_backup::{
     ArchiveStore, FoundState, PointError, RestoreContext, RestoreGoal, RestorePoint, backups_in,
 };
-use kuberaft_core::kv::internal::WallTime;
-use kuberaft_core::raft::Payload;
-use kuberaft_core::random::Random;
+use kuberaft_core::wall_time::WallTime;
+use kuberaft_raft::Payload;
 use kuberaft_replica::parts::archive::ReplayGoal;
 use kuberaft_replica::parts::snapshot::Cut;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{Instant, Revision};
 
 use super::faults::ArchiveFault;

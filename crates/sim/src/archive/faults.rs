@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_backup::{ArchiveBug, ArchiveSchedule};
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::Instant;
 
 use self::ArchiveFault as F;

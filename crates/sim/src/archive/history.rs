@@ -3,12 +3,13 @@
 //! A run is deterministic. So all volumes go back to an earlier moment by running the seed again up to there, cutting the power,
 //! and going on with other random numbers.
 
-use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, RELEASE_LEVEL, TIME_LEVEL, time_of};
-use kuberaft_core::raft::{ApplyInput, Committed, Entry, Payload};
-use kuberaft_core::random::Random;
+use kuberaft_core::kv::{COMPRESSION_LEVEL, RELEASE_LEVEL};
+use kuberaft_core::wall_time::{TIME_LEVEL, time_of};
+use kuberaft_raft::{ApplyInput, Committed, Entry, Payload};
 use kuberaft_replica::parts::snapshot::{Cut, PendingLoads};
 use kuberaft_replica::parts::{Apply, BatchOutput, SharedStore};
 use kuberaft_replica::storage::Checkpoint;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{ClusterId, Instant, LogIndex, StateDigest};
 
 use super::faults::{ArchiveFault, ArchiveSetup};

@@ -11,7 +11,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use kuberaft_backup::{
     ArchiveSource, ArchiveStore, Backup, FailureCause, LogEnd, MemberPages, MemberRequest,
 };
-use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_core::consensus::FEATURE_LEVEL;
 use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_replica::parts::snapshot::file::{About, Save};

@@ -18,7 +18,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kuberaft_backup::ArchiveBug;
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::Instant;
 
 use self::checks::Checker;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, poll_fn};
 use kuberaft_backup::{ArchiveClock, Archiver, ArchiverEvent, RestorableWindow, StopError};
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_types::types::{ClusterId, Instant};
 
 use super::members::SimMembers;

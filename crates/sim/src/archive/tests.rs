@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kuberaft_core::plant::Planted;
+use kuberaft_types::internal::Planted;
 
 use super::*;
 use crate::lies::WireCodec;

@@ -6,8 +6,8 @@ use std::future::poll_fn;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::WallTime;
-use kuberaft_core::random::Random;
+use kuberaft_core::wall_time::WallTime;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::Instant;
 
 use super::faults::ArchiveSetup;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kuberaft_core::kv::Txn;
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{Condition, Instant};
 
 use crate::clients::ClientCall;

@@ -1,6 +1,6 @@
 //! Sequences of faults that aim at one rule. Independent faults would line up like this too seldom.
 
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::Instant;
 
 use super::{FaultKind, Faults, Remedy};

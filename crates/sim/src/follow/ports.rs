@@ -9,8 +9,7 @@ use kuberaft_backup::follow::ports::{FollowEvent, FollowHost, FollowSource, Sour
 use kuberaft_backup::follow::{FollowBug, FollowError};
 use kuberaft_core::kv::access::Access;
 use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowState, MirroredChange, MirroredRevision};
-use kuberaft_core::kv::internal::AbridgedRevision;
-use kuberaft_core::kv::{Keys, Row, RowChange, View};
+use kuberaft_core::kv::{AbridgedRevision, Keys, Row, RowChange, View};
 use kuberaft_types::types::{ClusterId, LeaseId, Revision};
 
 use super::world::{SOURCE_ID, SharedWorld, World};

@@ -11,9 +11,8 @@ use futures_util::future::BoxFuture;
 use kuberaft_backup::follow::{FollowBug, FollowError};
 use kuberaft_core::kv::access::{AccessChange, Principal};
 use kuberaft_core::kv::follow::{FOLLOW_LEVEL, FollowChange, FollowPhase, SourceLink, seeded};
-use kuberaft_core::kv::internal::{StateMachine, StateView, SubmitResult};
-use kuberaft_core::kv::{Action, Keys, RangeRequest, Store, Submission, View, Work};
-use kuberaft_core::random::Random;
+use kuberaft_core::kv::{Action, Keys, RangeRequest, Store, Submission, SubmitResult, View, Work};
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{ClusterId, Instant, LogIndex, LogTime, Revision};
 
 use crate::invariants::Broken;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::Stage;
-use kuberaft_core::random::Random;
+use kuberaft_core::health::Stage;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::Instant;
 
 use crate::agenda::SimEvent;

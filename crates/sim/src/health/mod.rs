@@ -5,10 +5,10 @@ mod illness;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kuberaft_core::internal::{Stage, StageOperations, StageSample};
+use kuberaft_core::health::{Stage, StageOperations, StageSample};
 use kuberaft_core::kv::{Command, Txn};
-use kuberaft_core::plant::Planted;
 use kuberaft_replica::parts::turn::Request;
+use kuberaft_types::internal::Planted;
 use kuberaft_types::types::{Condition, Instant};
 
 pub(super) use self::illness::{Affliction, Illness};

@@ -3,7 +3,7 @@
 
 use kuberaft_core::kv::access::AccessChange;
 use kuberaft_core::kv::{Submission, Work};
-use kuberaft_core::raft::{Entry, Payload};
+use kuberaft_raft::{Entry, Payload};
 use kuberaft_types::types::LogIndex;
 
 use super::{CheckResult, Invariants, broken};

@@ -9,11 +9,12 @@
 use std::collections::BTreeMap;
 
 use kuberaft_core::kv::access::Principal;
-use kuberaft_core::kv::internal::{
-    COMPRESSION_LEVEL, SubmitError, SubmitResult, release_in_model, without_time,
+use kuberaft_core::kv::{
+    Action, COMPRESSION_LEVEL, Command, Model, OpResult, Submission, SubmitError, SubmitResult, TxnResult,
+    Work,
 };
-use kuberaft_core::kv::{Action, Command, Model, OpResult, Submission, TxnResult, Work};
-use kuberaft_core::raft::{Entry, Payload};
+use kuberaft_core::wall_time::without_time;
+use kuberaft_raft::{Entry, Payload};
 use kuberaft_types::types::{FeatureLevel, Instant, LeaseId, LogIndex, Revision};
 
 use super::permissions::{self, PermissionHistory};
@@ -75,7 +76,7 @@ impl Invariants {
             Payload::Noop | Payload::Configuration(_) => Ok(()),
         };
         let Replay { model, revisions, level, .. } = &mut self.replay;
-        release_in_model(model, *level);
+        model.release_previous(*level);
         revisions.push((model.revision(), model.compact_revision()));
         checked
     }

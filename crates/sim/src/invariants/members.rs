@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kuberaft_core::raft::{Configuration, IndexedConfigurations, Member};
+use kuberaft_raft::{Configuration, IndexedConfigurations, Member};
 use kuberaft_types::types::{LogIndex, NodeId, Session, Term};
 
 use super::{CheckResult, Invariants, RoleName, broken};

@@ -41,7 +41,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use answers::Replay;
 pub(super) use copies::DiskHistory;
-use kuberaft_core::raft::{
+use kuberaft_core::consensus::entry_bytes;
+use kuberaft_raft::{
     AppendEntries, Committed, Entry, HardState, Message, Observation, PeerStatus, Promise, RoleName,
     Settings, Signal, Status,
 };
@@ -251,7 +252,7 @@ impl Invariants {
             let what = format!("n{}, leader of term {term}, drops its log from {from} on", node + 1);
             return broken("leader append-only", what);
         }
-        let largest = append.entries.iter().map(Entry::size_bytes).max();
+        let largest = append.entries.iter().map(entry_bytes).max();
         self.largest_entry = self.largest_entry.max(largest.unwrap_or(0));
         let write = Write {
             io: append.io,

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use kuberaft_core::raft::{Settings, Status};
+use kuberaft_raft::{Settings, Status};
 use kuberaft_types::types::{Instant, LogIndex};
 
 /// The past of one node's log since it last won an election, by the time in which the node ran: pauses are left out,

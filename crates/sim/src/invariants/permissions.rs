@@ -9,8 +9,7 @@ use std::sync::Arc;
 use kuberaft_core::kv::access::{
     AccessChange, AccessError, LEASE_OWNER_LEVEL, Permission, Principal, ROOT, Right, Rights,
 };
-use kuberaft_core::kv::internal::HOLDINGS_LEVEL;
-use kuberaft_core::kv::{Action, Keys, Model, Op, Submission, Txn, Work};
+use kuberaft_core::kv::{Action, HOLDINGS_LEVEL, Keys, Model, Op, Submission, Txn, Work};
 use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex};
 
 use super::{CheckResult, Invariants, broken};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_core::raft::{Message, Signal};
+use kuberaft_raft::{Message, Signal};
 use kuberaft_types::types::{NodeId, ReadId};
 
 use super::{CheckResult, Invariants, broken};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_core::raft::{Entry, HardState, Settings, Snapshot, Status};
+use kuberaft_raft::{Entry, HardState, Settings, Snapshot, Status};
 use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition};
 
 use super::{CheckResult, Invariants, broken};

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_core::kv::RowChange;
-use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::kv::{RowChange, StateRecord};
 use kuberaft_types::types::LogIndex;
 
 use super::{CheckResult, Invariants, broken};

@@ -1,6 +1,6 @@
 //! The invariants notice what breaks them.
 
-use kuberaft_core::raft::Payload;
+use kuberaft_raft::Payload;
 
 use super::*;
 

@@ -8,8 +8,7 @@
 //! | resumable | the same, behind a connection that broke; or a watch is refused although nothing was compacted |
 //! | bookmarkable | a delivery covers a revision whose changes are not in it, or less than the one before |
 
-use kuberaft_core::kv::internal::RELEASE_LEVEL;
-use kuberaft_core::kv::{Delivery, Keys, RowChange};
+use kuberaft_core::kv::{Delivery, Keys, RELEASE_LEVEL, RowChange};
 use kuberaft_types::types::{FeatureLevel, Revision};
 
 use super::answers::Replay;

@@ -4,17 +4,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kuberaft_core::internal::{Halt, surplus_pods};
-use kuberaft_core::membership::internal::{MembershipQuery, Misplacement, Testimony, on_list, worth_asking};
 use kuberaft_core::membership::latch::{Latch, Wake};
 use kuberaft_core::membership::{
     AdminError, AdminOutcome, AdminReason, ClusterView, HelloAnswer, InitialCluster, InitialMember,
-    JoinOrigin, JoinStep, Round, Standing, latch, on_join, on_join_without_leader, removed_by,
-    silent_before_replaced,
+    JoinOrigin, JoinStep, MembershipQuery, Misplacement, Round, Standing, Testimony, latch, on_join,
+    on_join_without_leader, on_list, removed_by, silent_before_replaced, worth_asking,
 };
-use kuberaft_core::raft::{Change, NewMember};
-use kuberaft_core::random::Random;
+use kuberaft_core::supervisor::{Halt, surplus_pods};
+use kuberaft_raft::{Change, NewMember};
 use kuberaft_replica::parts::turn::Request;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{LogIndex, NodeId, RequestId};
 
 use super::{PODS, pod_name};
@@ -87,7 +86,7 @@ impl Cluster {
         let leader = asked
             .leader
             .and_then(|id| self.replica_facts(Self::index_of(id)))
-            .filter(kuberaft_core::internal::ReplicaFacts::leads);
+            .filter(kuberaft_core::supervisor::ReplicaFacts::leads);
         let leader = leader.ok_or_else(|| on_join_without_leader(&asked.configuration, &new))?;
         let election_timeout = self.setup.raft.election_timeout;
         let view = ClusterView {

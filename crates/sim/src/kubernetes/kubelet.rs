@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::{MemberProcess, Restarts};
+use kuberaft_core::supervisor::{MemberProcess, Restarts};
 use kuberaft_types::types::Instant;
 
 use super::member::PodMember;

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::{
-    Condition, Course, ExitWait, FindingCode, News, PodFate, ReleaseStep, ReleaseView, RepairStep,
-    RolloutRepair, Steering, choose_successor,
+use kuberaft_core::health::{Condition, FindingCode};
+use kuberaft_core::supervisor::{
+    Course, ExitWait, News, PodFate, ReleaseStep, ReleaseView, RepairStep, RolloutRepair, Steering,
+    choose_successor,
 };
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_types::types::{Instant, LogIndex, NodeId, RequestId};

@@ -9,9 +9,9 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
-use kuberaft_core::internal::{KnownDamage, RepairGuard, RepairKind, StorageFacts};
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::{ValueCache, ValuePeers, scrub_rows};
+use kuberaft_core::health::RepairKind;
+use kuberaft_core::kv::{Row, ValueCache, ValuePeers, scrub_rows};
+use kuberaft_core::supervisor::{KnownDamage, RepairGuard, StorageFacts};
 use kuberaft_replica::parts::LogCondition;
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::inspect;

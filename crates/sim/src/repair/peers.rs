@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kuberaft_core::kv::internal::{PeerCopy, ValueName, ValuePeers, copy_for_peer};
-use kuberaft_core::kv::{Row, View};
+use kuberaft_core::kv::{PeerCopy, Row, ValueName, ValuePeers, View, copy_for_peer};
 use kuberaft_replica::parts::SharedStore;
 use kuberaft_types::types::NodeId;
 

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::internal::{
-    Diagnosis, News, RepairAction, RepairCase, RepairGuard, RepairKind, RepairPlan, RepairRecord, Soundness,
-    Treatment, TreatmentStep,
+use kuberaft_core::health::{RepairKind, RepairRecord};
+use kuberaft_core::supervisor::{
+    Diagnosis, News, RepairAction, RepairCase, RepairGuard, RepairPlan, Soundness, Treatment, TreatmentStep,
 };
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_replica::storage::data_dir::loss_of;

@@ -9,11 +9,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_core::internal::RepairKind;
+use kuberaft_core::health::RepairKind;
 use kuberaft_core::kv::{Compare, CompareTarget, Keys, Relation, Txn};
-use kuberaft_core::plant::Planted;
-use kuberaft_core::plant::internal::StatePlant;
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::{Planted, Random, StatePlant};
 use kuberaft_types::types::{Condition, Instant};
 
 use super::mixed::MixedPhase;

@@ -1,7 +1,7 @@
 //! Failures that last and are no crash: messages of one node pass in one direction only. The others can do without that
 //! node, so the cluster must serve, under one leader, and each node must know whether it can serve.
 
-use kuberaft_core::raft::RoleName;
+use kuberaft_raft::RoleName;
 
 use super::Runner;
 use crate::cluster::Cluster;

@@ -13,8 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use kuberaft_core::kv::{Keys, RangeRequest};
-use kuberaft_core::plant::Planted;
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::{Planted, Random};
 use kuberaft_types::types::Instant;
 
 use self::sick::SickPhase;

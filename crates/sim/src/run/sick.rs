@@ -7,10 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use kuberaft_core::kv::Action;
-use kuberaft_core::plant::Planted;
-use kuberaft_core::plant::internal::StatePlant;
-use kuberaft_core::raft;
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::{Planted, Random, StatePlant};
 use kuberaft_types::types::{Instant, LeaseId};
 
 use super::mixed::MixedPhase;
@@ -94,7 +91,7 @@ impl SickPhase {
 
     /// Gives a cluster fixed members, and production's timeouts, windows and queues, for which the deadlines hold.
     pub(super) fn shape(nodes: usize, setup: &Setup) -> Setup {
-        let raft::Settings { lease_reads, cache_bytes, trailing_entries, rules, .. } = setup.raft;
+        let kuberaft_raft::Settings { lease_reads, cache_bytes, trailing_entries, rules, .. } = setup.raft;
         let usual = Setup::calm(setup.seed, nodes);
         Setup {
             nodes,
@@ -102,7 +99,7 @@ impl SickPhase {
             churn: None,
             founds: false,
             quota_bytes: None,
-            raft: raft::Settings { lease_reads, cache_bytes, trailing_entries, rules, ..usual.raft },
+            raft: kuberaft_raft::Settings { lease_reads, cache_bytes, trailing_entries, rules, ..usual.raft },
             message_queue: usual.message_queue,
             request_queue: usual.request_queue,
             credits: usual.credits,

@@ -1,6 +1,6 @@
 //! No majority, no leader: terms rise without `PreVote`, and do not with it.
 
-use kuberaft_core::raft::{Message, Observation, RoleName, Signal};
+use kuberaft_raft::{Message, Observation, RoleName, Signal};
 use kuberaft_types::types::Term;
 
 use super::Scenario;

@@ -1,6 +1,6 @@
 //! A majority of votes makes a leader.
 
-use kuberaft_core::raft::{Observation, RoleName, VoteAnswer};
+use kuberaft_raft::{Observation, RoleName, VoteAnswer};
 use kuberaft_types::types::Term;
 
 use super::Scenario;

@@ -1,6 +1,6 @@
 //! Heartbeats keep the leader.
 
-use kuberaft_core::raft::{Message, Observation, RoleName, Signal};
+use kuberaft_raft::{Message, Observation, RoleName, Signal};
 use kuberaft_types::types::{Instant, Term};
 
 use super::Scenario;

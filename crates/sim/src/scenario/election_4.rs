@@ -1,6 +1,6 @@
 //! A leader that loses its majority steps down.
 
-use kuberaft_core::raft::{Message, Observation, Promise, RoleName, Signal};
+use kuberaft_raft::{Message, Observation, Promise, RoleName, Signal};
 use kuberaft_types::types::{Instant, Term};
 
 use super::Scenario;

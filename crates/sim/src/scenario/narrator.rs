@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kuberaft_core::raft::{Message, MessageSummary, Observation, Promise, RoleName, Signal, VoteAnswer};
+use kuberaft_raft::{Message, MessageSummary, Observation, Promise, RoleName, Signal, VoteAnswer};
 use kuberaft_types::types::{Instant, LogIndex, LogPosition, NodeId, Term};
 
 use super::story::{Sent, StepKind};
@@ -557,7 +557,7 @@ fn addressed(messages: &[Sent], text: &str) -> String {
 fn asked(question: &ClientCall) -> String {
     match question {
         ClientCall::Write(command) => {
-            format!("write {}", words::payload(&kuberaft_core::raft::Payload::Command(command.encode())))
+            format!("write {}", words::payload(&kuberaft_raft::Payload::Command(command.encode())))
         }
         ClientCall::Read { request, .. } => format!("read {}", request.keys.first().escape_ascii()),
     }

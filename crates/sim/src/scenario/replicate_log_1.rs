@@ -1,6 +1,6 @@
 //! All answer: commit, apply, reply.
 
-use kuberaft_core::raft::{Message, Promise};
+use kuberaft_raft::{Message, Promise};
 use kuberaft_types::types::LogIndex;
 
 use super::Scenario;

@@ -1,7 +1,7 @@
 //! Fewer than a majority: no commit.
 
 use kuberaft_core::kv::{OpResult, Row};
-use kuberaft_core::raft::WriteOutcome;
+use kuberaft_raft::WriteOutcome;
 use kuberaft_types::types::LogIndex;
 
 use super::Scenario;

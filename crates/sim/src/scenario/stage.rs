@@ -1,7 +1,7 @@
 //! The stage: drives a cluster, has what happens told, and checks what must be so.
 
-use kuberaft_core::plant::Planted;
-use kuberaft_core::raft::RoleName;
+use kuberaft_raft::RoleName;
+use kuberaft_types::internal::Planted;
 use kuberaft_types::types::{Instant, LogIndex, Term};
 
 use super::narrator::{Draft, Narrator, name, names};

@@ -1,7 +1,7 @@
 //! Raft's messages and entries in plain words.
 
 use kuberaft_core::kv::{Action, Command, Op};
-use kuberaft_core::raft::{Append, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
+use kuberaft_raft::{Append, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
 use kuberaft_types::types::LogPosition;
 
 use crate::clients::Ending;

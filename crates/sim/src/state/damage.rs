@@ -3,11 +3,10 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use kuberaft_core::kv::Store;
-use kuberaft_core::kv::internal::{StateMachine, compress, scrub_rows};
-use kuberaft_core::random::Random;
+use kuberaft_core::kv::{Store, compress, scrub_rows};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::state::CheckpointStore;
+use kuberaft_types::internal::Random;
 
 use super::{SharedStateDisk, SimState, StateDisk, VALUE_BYTES_MIN};
 use crate::disk::SimDisk;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use kuberaft_core::kv::internal::StoredBytes;
+use kuberaft_core::kv::StoredBytes;
 use kuberaft_replica::storage::StorageError;
 
 use super::{SharedStateDisk, SimState};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::{Ending, Errand, Halt, News, Survey};
-use kuberaft_core::kv::internal::{snapshot_bytes_max, verify_values};
-use kuberaft_core::raft::Change;
+use kuberaft_core::kv::verify_values;
+use kuberaft_core::supervisor::{Ending, Errand, Halt, News, Survey};
+use kuberaft_raft::Change;
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_types::types::{Instant, NodeId, RequestId};
@@ -49,7 +49,7 @@ impl Cluster {
             }
             Errand::Survey => News::Surveyed(Survey {
                 noticed: self.release_condition(node).into_iter().collect(),
-                copy_bytes: Some(snapshot_bytes_max(&self.process(node).store())),
+                copy_bytes: Some(self.process(node).store().snapshot_bytes_max()),
                 ..Survey::default()
             }),
             Errand::Verify => {

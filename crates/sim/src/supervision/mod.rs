@@ -7,15 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_core::internal::{
-    Action, Bulletin, Currency, DiskFault, EarlierStarts, Measurements, MemberState, News, Notes, PeerLink,
-    ReadinessFacts, Recovery, RepairRecord, ReplicaFacts, SnapshotGate, Stage, StorageFacts, Supervisor,
-    SupervisorStart, TEST_LEVEL, obstacles,
+use kuberaft_core::bulletin::{Bulletin, Notes, TEST_LEVEL};
+use kuberaft_core::health::{RepairRecord, Stage};
+use kuberaft_core::kv::ApplyHold;
+use kuberaft_core::membership::PlaceInquiry;
+use kuberaft_core::supervisor::{
+    Action, Currency, DiskFault, EarlierStarts, Measurements, MemberState, News, PeerLink, ReadinessFacts,
+    Recovery, ReplicaFacts, SnapshotGate, StorageFacts, Supervisor, SupervisorStart, obstacles,
 };
-use kuberaft_core::kv::internal::ApplyHold;
-use kuberaft_core::membership::internal::PlaceInquiry;
-use kuberaft_core::raft::Settings;
-use kuberaft_core::raft::internal::{Advice, before_log, succession};
+use kuberaft_raft::Settings;
+use kuberaft_raft::internal::{Advice, before_log, succession};
 use kuberaft_types::types::{Instant, LogIndex, NodeId, Term};
 
 use crate::agenda::SimEvent;
@@ -182,7 +183,7 @@ impl Cluster {
     }
 
     /// Follows a turn of the core.
-    pub(super) fn show_supervisor(&mut self, node: usize, status: &kuberaft_core::raft::Status) {
+    pub(super) fn show_supervisor(&mut self, node: usize, status: &kuberaft_raft::Status) {
         let seen = (status.term, status.leader, status.configuration_index, status.is_space_low);
         if self
             .process(node)

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::ArchivePage;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::types::{LogIndex, Revision};

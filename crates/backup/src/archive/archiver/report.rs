@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, LogIndex, Revision};
 

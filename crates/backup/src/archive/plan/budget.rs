@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 
 use super::expiry::preceding;
 use super::route::{Evidence, Route, Router};

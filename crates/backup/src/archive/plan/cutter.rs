@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{CLOCK_TOLERANCE, ClockPeriod, ClockReading, WallTime, time_of};
-use kuberaft_core::raft::Payload;
+use kuberaft_core::wall_time::{CLOCK_TOLERANCE, ClockPeriod, ClockReading, WallTime, time_of};
+use kuberaft_raft::Payload;
 use kuberaft_replica::parts::archive::ArchivePage;
 use kuberaft_types::types::{LogIndex, Revision};
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 
 use super::route::{Evidence, Route, Router};
 use crate::archive::catalog::{Base, Catalog, Item};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::{ClockPeriod, TimeLocation, WallTime, locate};
+use kuberaft_core::wall_time::{ClockPeriod, TimeLocation, WallTime, locate};
 use kuberaft_types::types::Revision;
 
 use crate::archive::catalog::{Base, Catalog, Item};

@@ -5,8 +5,8 @@
 //! restarts or catches up applies its entries late. The log's own clock reveals that: it runs with the wall clock during a term,
 //! so the promptest stamp of a term dates all of its entries.
 
-use kuberaft_core::kv::internal::{WallTime, time_of};
-use kuberaft_core::raft::{Entry, Payload};
+use kuberaft_core::wall_time::{WallTime, time_of};
+use kuberaft_raft::{Entry, Payload};
 use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
 use kuberaft_types::types::{LogIndex, Revision, Term};
 

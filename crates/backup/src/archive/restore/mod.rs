@@ -5,7 +5,7 @@ mod time;
 
 use bytes::Bytes;
 use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::{ReplayGoal, Replayed};
 use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, Revision};

@@ -1,6 +1,6 @@
 //! Finds the entry that a cluster had reached at a time.
 
-use kuberaft_core::kv::internal::WallTime;
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::ArchivePage;
 use kuberaft_types::types::Revision;
 

@@ -12,7 +12,7 @@ mod world;
 use std::fmt::Write;
 use std::time::Duration;
 
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::world::{Bug, ClientSetup, Faults, Health, World};

@@ -7,12 +7,12 @@ use std::time::Duration;
 use kuberaft_client::store::internal::{ClientBug, Dial, Dialing, with_bug};
 use kuberaft_client::tls::Connector;
 use kuberaft_client::tls::internal::reading_once;
-use kuberaft_core::internal::MemberState;
-use kuberaft_core::random::Random;
+use kuberaft_core::supervisor::MemberState;
 use kuberaft_node::api::connection::MemoryPort;
 use kuberaft_node::service::{Service, ServiceSettings, plant_leaving_by_creation};
 use kuberaft_runtime::driver::MemoryCluster;
 use kuberaft_runtime::{HoldSafety, HoldsRequest, HoldsResponses};
+use kuberaft_types::internal::Random;
 use tokio::io::{
     AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, copy_bidirectional, duplex, split,
 };

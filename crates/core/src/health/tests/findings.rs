@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kuberaft_types::internal::HealthReport;
+use kuberaft_types::types::{NodeId, Term};
 
 use super::three_voters;
 use crate::health::{
     Ailment, ArchiveNews, ClusterPicture, Condition, FindingCode, MemberConditions, MemberNews, Vitals,
     assess,
 };
-use crate::types::{NodeId, Term};
 
 fn heard(change: impl FnOnce(&mut Vitals, &mut MemberConditions)) -> MemberNews {
     let mut news = Box::<(Vitals, MemberConditions)>::default();

@@ -3,8 +3,8 @@
 mod findings;
 mod remedies;
 
-use crate::raft::{Configuration, Member};
-use crate::types::NodeId;
+use kuberaft_raft::{Configuration, Member};
+use kuberaft_types::types::NodeId;
 
 fn three_voters() -> Configuration {
     let member = |id: u64| (NodeId(id), Member { name: id.to_string(), ..Member::default() });

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use kuberaft_types::internal::Random;
+use kuberaft_types::types::{Instant, NodeId};
+
 use super::three_voters;
+use crate::consensus::raft_settings;
 use crate::health::{
     Ailment, HealthMonitor, HeardVitals, LinkTraffic, MonitorInput, Remedies, Stage, StageSample, TcpSample,
     Vitals,
 };
-use crate::raft::Settings;
-use crate::random::Random;
-use crate::types::{Instant, NodeId};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -78,7 +79,7 @@ struct Trio {
 impl Trio {
     fn new(seed: u64) -> Self {
         let member = |id| Played {
-            monitor: HealthMonitor::new(Instant(seed), NodeId(id), &Settings::default()),
+            monitor: HealthMonitor::new(Instant(seed), NodeId(id), &raft_settings()),
             faults: Faults::default(),
             probed_at: Instant(0),
             heard: BTreeMap::new(),
@@ -145,7 +146,7 @@ impl Trio {
             now,
             configuration: &three_voters(),
             leader: (!faults.has_no_leader).then_some(NodeId(self.leader as u64)),
-            term: crate::types::Term(self.transfers as u64),
+            term: kuberaft_types::types::Term(self.transfers as u64),
             in_touch: &[0, 1, 2].map(NodeId),
             stages,
             staleness: Some(now.since(own.probed_at)),
@@ -154,7 +155,7 @@ impl Trio {
             is_leaving: false,
             beyond_log: &[],
             low_disks: &[].into(),
-            first_entry: crate::types::LogIndex(1),
+            first_entry: kuberaft_types::types::LogIndex(1),
             heard: &own.heard,
             traffic: &(0..3).map(|id| (NodeId(id), faults.traffic(now))).collect(),
         });

@@ -58,13 +58,10 @@ pub enum AccessChange {
     /// Set the quota for what stays in memory, in bytes. Leaders propose it, and it leaves [`Access`] as it is.
     SetMemoryQuota(u64),
     /// Follow, promote or fence. Only a store can apply it.
-    #[doc(hidden)]
     Follow(Box<FollowChange>),
     /// Copy a revision of the source that is too large otherwise.
-    #[doc(hidden)]
     FollowAbridged(Box<AbridgedRevision>),
     /// Revoke each lease without keys whose time to live is at least this many seconds. Only a store can apply it.
-    #[doc(hidden)]
     RevokeEmptyLeases(u64),
     /// End a login, with all of its tokens.
     LogOut(Logout),

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use kuberaft_types::types::LeaseId;
+
 use super::permission::CoverEnd;
 use super::{Access, AccessError, LoginId, Right, Role, User};
 use crate::kv::{Action, Keys, Lease, Op, Txn, View};
-use crate::types::LeaseId;
 
 /// On whose behalf a request is made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

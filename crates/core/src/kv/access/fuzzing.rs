@@ -1,15 +1,14 @@
 //! What the fuzz target `submissions` runs: entries of any bytes, as a peer could forward them.
 
 use bytes::Bytes;
+use kuberaft_types::types::{LeaseId, LogIndex, LogTime};
 
 use super::{
     AccessChange, Declaration, DeclaredUser, LoginId, LoginStamp, Logout, Permission, Principal, ROOT,
     Rights, TenantQuota,
 };
 use crate::kv::follow::FollowChange;
-use crate::kv::internal::DELTA_LEVEL;
-use crate::kv::{Action, Command, Condition, Keys, StateRecord, Store, Submission, Txn, Work};
-use crate::types::{LeaseId, LogIndex, LogTime};
+use crate::kv::{Action, Command, Condition, DELTA_LEVEL, Keys, StateRecord, Store, Submission, Txn, Work};
 
 /// What decodes has one encoding, applies without a panic, and leaves a state that its records restore.
 ///

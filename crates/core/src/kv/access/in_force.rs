@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use kuberaft_types::types::LogIndex;
+
 use super::{Access, AccessChange, Principal, Role, TenantQuota, User};
 use crate::kv::{AccessRecord, View};
-use crate::types::LogIndex;
 
 /// Up to this many roles of a user are searched one by one.
 const SEARCHED_ROLES_MAX: usize = 8;

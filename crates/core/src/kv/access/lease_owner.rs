@@ -2,9 +2,10 @@
 //!
 //! Without this, any user could revoke a lease just after its grant, or lock its owner out by attaching a key to it.
 
+use kuberaft_types::types::{FeatureLevel, LeaseId};
+
 use super::{Principal, Requirement, User, requirements};
 use crate::kv::{Action, Command, Lease, Submission, View, Work};
-use crate::types::{FeatureLevel, LeaseId};
 
 /// From this level on, a lease without keys is reserved for the user who granted it.
 pub const LEASE_OWNER_LEVEL: FeatureLevel = FeatureLevel(12);

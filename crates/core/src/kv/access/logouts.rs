@@ -1,9 +1,10 @@
 //! The logins that were logged out. A token proves itself by its signature, so only a replicated list can end it at every member.
 
+use kuberaft_types::types::FeatureLevel;
+
 use super::{Access, AccessError, LoginStamp, Principal};
 use crate::kv::digest::digest_bytes;
 use crate::kv::tree::Tree;
-use crate::types::FeatureLevel;
 
 /// From this level on, an entry names the login of its token, and a login can be ended.
 pub const LOGOUT_LEVEL: FeatureLevel = FeatureLevel(12);

@@ -8,7 +8,6 @@ mod change;
 mod check;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub mod fuzzing;
 pub(super) mod in_force;
 mod lease_owner;

@@ -1,8 +1,9 @@
 //! Access control in a cluster that is made of another one's data.
 
+use kuberaft_types::types::{LogIndex, Revision};
+
 use super::{Access, Logouts};
 use crate::kv::AccessRecord;
-use crate::types::{LogIndex, Revision};
 
 /// Only a restore takes the auth revision this far: each change of a user or role adds one.
 const RESTORED_REVISION_MIN: u64 = 1_000_000_000;
@@ -43,25 +44,27 @@ pub fn without_logins(
     (AccessRecord::new(&access, index).expect("it has not grown"), warning)
 }
 
-/// Adds what an etcd's file has besides users: the revisions of its rows without a key, and the IDs of its `CORRUPT` alarms.
-#[must_use]
-pub fn with_etcd_remains(mut access: Access, empty_rows: Vec<Revision>, fences: Vec<u64>) -> Access {
-    access.empty_rows.0 = empty_rows;
-    access.follow.fences = fences;
-    access
-}
+impl Access {
+    /// Adds what an etcd's file has besides users: the revisions of its rows without a key, and the IDs of its `CORRUPT` alarms.
+    #[must_use]
+    pub fn with_etcd_remains(mut self, empty_rows: Vec<Revision>, fences: Vec<u64>) -> Access {
+        self.empty_rows.0 = empty_rows;
+        self.follow.fences = fences;
+        self
+    }
 
-/// Returns the revisions of the rows without a key that this state has from an etcd, in rising order.
-#[must_use]
-pub fn empty_rows(access: &Access) -> &[Revision] {
-    &access.empty_rows.0
-}
+    /// Returns the revisions of the rows without a key that this state has from an etcd, in rising order.
+    #[must_use]
+    pub fn empty_rows(&self) -> &[Revision] {
+        &self.empty_rows.0
+    }
 
-/// Returns whether a restored cluster has yet to reach the auth revision of a login. If `access` is current, another cluster has issued
-/// the token, such as one that was restored with a clock that ran ahead. No change of a password would void it.
-///
-/// Other clusters accept such a token, as etcd does: those who sign their own JWTs rely on it.
-#[must_use]
-pub fn is_ahead_of_restored(access: &Access, login: u64) -> bool {
-    access.disabled_at >= RESTORED_REVISION_MIN && login > access.revision
+    /// Returns whether a restored cluster has yet to reach the auth revision of a login. If it is current, another cluster has issued
+    /// the token, such as one that was restored with a clock that ran ahead. No change of a password would void it.
+    ///
+    /// Other clusters accept such a token, as etcd does: those who sign their own JWTs rely on it.
+    #[must_use]
+    pub fn is_ahead_of_restored(&self, login: u64) -> bool {
+        self.disabled_at >= RESTORED_REVISION_MIN && login > self.revision
+    }
 }

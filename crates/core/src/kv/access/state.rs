@@ -5,10 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_types::types::{FeatureLevel, Revision};
 
 use super::{ByName, Logouts, Role};
 use crate::kv::follow::FollowState;
-use crate::types::{FeatureLevel, Revision};
 
 /// The feature level that access control needs.
 pub const ACCESS_LEVEL: FeatureLevel = FeatureLevel(3);

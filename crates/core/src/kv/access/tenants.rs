@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 
+use kuberaft_types::types::LogIndex;
 use smallvec::SmallVec;
 
 use super::{Access, InForce, TenantQuota};
 use crate::kv::tree::{Keyed, Tree};
 use crate::kv::{AccessRecord, Keys, Row, View};
-use crate::types::LogIndex;
 
 /// What the keys of a quota take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,12 +67,6 @@ impl Keyed for TenantCount {
     fn sum(&self) -> usize {
         self.is_near.into()
     }
-}
-
-/// Returns how many tenants are near their quotas. It costs nothing to ask.
-#[must_use]
-pub fn tenants_near_quota(view: &View) -> usize {
-    view.tenant_counts.sum()
 }
 
 /// What the puts of a transaction add to each tenant. Its deletions are not set against them.
@@ -208,5 +202,11 @@ impl View {
             fits(bytes, grown.added_bytes.saturating_sub(grown.replaced_bytes), quota.bytes_max)
                 && fits(keys, grown.added_keys, quota.keys_max)
         })
+    }
+
+    /// Returns how many tenants are near their quotas. It costs nothing to ask.
+    #[must_use]
+    pub fn tenants_near_quota(&self) -> usize {
+        self.tenant_counts.sum()
     }
 }

@@ -7,17 +7,15 @@ mod rotation;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
 use proptest::prelude::*;
 
-use super::AccessChange as Change;
 use super::AccessError::{self, *};
-use super::*;
-use crate::kv::internal::SubmitError;
+use super::{AccessChange as Change, *};
 use crate::kv::{
     Action, Command, Condition, IdempotencyKey, Keys, Op, RangeRequest, RecordDigest, StateRecord, Store,
-    Submission, Txn, TxnResult, WatchHub, Work,
+    Submission, SubmitError, Txn, TxnResult, WatchHub, Work,
 };
-use crate::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
 
 /// A store with the log's place, and all that a checkpoint would have written.
 #[derive(Default)]

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
+use kuberaft_types::types::{LogIndex, LogTime};
 
 use super::compressed::{decode_entry, outline, outline_bytes};
 use super::follow::{EMPTY_ROWS_MARK, STATE_MARK};
@@ -34,7 +35,6 @@ use crate::kv::access::{
 };
 use crate::kv::digest::digest_outcome;
 use crate::kv::{IdempotencyKey, Keys, Remembered, StateRecord, Submission, TxnResult, Work};
-use crate::types::{LogIndex, LogTime};
 
 pub(super) const SUBMISSION: u8 = 3;
 const CHANGE: u8 = 64;
@@ -332,7 +332,8 @@ macro_rules! variants {
     };
 }
 
-pub(super) use {fields, variants};
+pub(super) use fields;
+pub(super) use variants;
 
 fields!(Access {
     is_enabled,

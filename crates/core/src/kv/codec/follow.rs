@@ -2,6 +2,7 @@
 //! the number of its variant and then its fields, each as in `access.rs`.
 
 use bytes::{BufMut, Bytes};
+use kuberaft_types::types::{ClusterId, LeaseId, Revision};
 
 use super::access::{Decoded, Field, fields, variants};
 use super::{Malformed, UnknownKind, take, take_u64};
@@ -11,7 +12,6 @@ use crate::kv::follow::{
     FollowChange, FollowFault, FollowPhase, FollowState, FollowStep, MirroredChange, MirroredRevision,
     SourceLink,
 };
-use crate::types::{ClusterId, LeaseId, Revision};
 
 /// The state follows the optional list of alarms, which never has the count 0.
 pub(super) const STATE_MARK: [u8; 4] = [0; 4];

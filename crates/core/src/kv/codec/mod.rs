@@ -59,6 +59,7 @@ mod role;
 mod txn;
 
 use bytes::{Buf, BufMut, Bytes};
+use kuberaft_types::types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
 use smallvec::SmallVec;
 
 use self::Undecodable::{Malformed, UnknownKind, UnknownVersion};
@@ -81,8 +82,7 @@ use super::{
     Action, Command, LeaseRecord, Op, OpResult, QuotaRecord, RangeResult, Remembered, Row, StateRecord,
     Submission, TxnResult, Work,
 };
-use crate::kv::internal::{ExpandedBytes, StoredBytes};
-use crate::types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
+use crate::kv::{ExpandedBytes, StoredBytes};
 use crate::wall_time::{ClockReading, TIME_LEVEL, WallTime, time_of};
 
 const VERSION: u8 = 1;
@@ -445,17 +445,6 @@ impl StateRecord {
     /// What is wrong; `bytes` is then of no more use.
     pub fn decode(bytes: &mut Bytes) -> Result<Self, &'static str> {
         Self::take_off(bytes).map_err(Undecodable::text)
-    }
-
-    /// Takes the whole records off the front of `bytes` for which the released `Record` has no variant.
-    pub(crate) fn skip_unreleased(bytes: &mut Bytes) {
-        while matches!(bytes.first(), Some(&(TIME_MARK | OWNER | EVICTION | MEMORY_QUOTA))) {
-            let mut rest = bytes.clone();
-            if Self::take_off(&mut rest).is_err() {
-                return;
-            }
-            *bytes = rest;
-        }
     }
 
     fn take_off(bytes: &mut Bytes) -> Result<Self, Undecodable> {

@@ -1,8 +1,9 @@
 //! Bytes of commands and records: pinned, read back, and refused where they are malformed.
 
+use kuberaft_types::types::{Condition, RowRevision};
+
 use super::*;
 use crate::kv::{Compare, CompareTarget, Filter, Keys, RangeRequest, Relation, Sort, SortBy, Txn};
-use crate::types::{Condition, RowRevision};
 
 fn put(condition: Condition) -> Command {
     Txn::put(Bytes::from_static(b"key"), Bytes::from_static(b"value"), condition).into()

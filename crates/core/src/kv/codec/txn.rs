@@ -1,6 +1,7 @@
 //! The bytes of a transaction, see the table of commands.
 
 use bytes::{BufMut, Bytes};
+use kuberaft_types::types::{LeaseId, Revision};
 use smallvec::SmallVec;
 
 use super::{
@@ -9,7 +10,6 @@ use super::{
 };
 use crate::kv::check::DEPTH_MAX;
 use crate::kv::{Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Sort, SortBy, Txn};
-use crate::types::{LeaseId, Revision};
 
 const RELATIONS: [Relation; 4] = [Relation::Equal, Relation::NotEqual, Relation::Less, Relation::Greater];
 const ORDERS: [SortBy; 5] =

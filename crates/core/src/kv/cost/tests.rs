@@ -3,11 +3,11 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
 
 use super::*;
 use crate::kv::txn::CHANGES_MAX;
 use crate::kv::{Answer, Condition, OpResult, Ops, Relation, Sort, Store, TxnError};
-use crate::types::{FeatureLevel, LogIndex, LogTime};
 
 fn apply(store: &mut Store, level: u64, action: impl Into<Action>) -> Answer {
     let command = action.into().into();

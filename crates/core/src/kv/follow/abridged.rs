@@ -4,9 +4,10 @@
 
 use std::mem;
 
+use kuberaft_types::types::{FeatureLevel, Revision};
+
 use super::{FollowChange, MirroredChange, MirroredRevision};
 use crate::kv::{Row, View};
-use crate::types::{FeatureLevel, Revision};
 
 /// The feature level that an [`AbridgedRevision`] needs.
 pub const ABRIDGED_LEVEL: FeatureLevel = FeatureLevel(8);

@@ -1,9 +1,10 @@
 //! Applies a [`FollowChange`], and keeps a follower or a fenced cluster from changing by itself.
 
+use kuberaft_types::types::{LogIndex, Revision};
+
 use super::{FollowChange, FollowFault, FollowPhase, FollowStep, SourceLink};
 use crate::kv::access::{Access, AccessChange, AccessError};
 use crate::kv::{Action, Command, LeaseRecord, StateRecord, Store, View, Work};
-use crate::types::{LogIndex, Revision};
 
 /// With this, the state stays within what its record has to spare.
 const FENCES_MAX: usize = 64;

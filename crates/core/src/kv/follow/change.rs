@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use kuberaft_types::types::{ClusterId, LeaseId, Revision};
+
 use super::{FollowFault, MirroredRevision};
 use crate::kv::access::Access;
-use crate::types::{ClusterId, LeaseId, Revision};
 
 /// A change of [`FollowState`](super::FollowState), or of what a follower copies.
 #[derive(Clone, Debug, PartialEq, Eq)]

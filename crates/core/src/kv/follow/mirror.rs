@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kuberaft_types::types::{LeaseId, LogIndex, Revision, RowRevision};
 
 use super::FollowFault;
 use crate::kv::{Keys, Lease, LeaseRecord, Row, StateRecord, Store, View};
-use crate::types::{LeaseId, LogIndex, Revision, RowRevision};
 
 /// A watch shows no grants, so a lease has this TTL until the source has named it. Only a forced promotion lets it run.
 const PROVISIONAL_SECONDS: u64 = 3600;

@@ -16,13 +16,13 @@ mod mirror;
 #[cfg(test)]
 mod tests;
 
+use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex, Revision};
+
 pub use self::change::{FollowChange, FollowStep};
 pub use self::mirror::{MirroredChange, MirroredRevision, is_provisional};
-use super::access::AccessError;
 use super::access::restored::OldFences;
-use super::access::{Access, User};
+use super::access::{Access, AccessError, User};
 use super::{AccessRecord, StateRecord, Store, View};
-use crate::types::{ClusterId, FeatureLevel, LogIndex, Revision};
 
 /// The feature level that following and fences need.
 pub const FOLLOW_LEVEL: FeatureLevel = FeatureLevel(7);
@@ -184,14 +184,12 @@ impl FollowState {
 
 impl Access {
     /// Returns how this cluster relates to others.
-    #[doc(hidden)]
     #[must_use]
     pub fn follow(&self) -> &FollowState {
         &self.follow
     }
 
     /// Returns this state with the users, roles and quotas of `source`. Tokens stay valid unless their password has changed.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_users_of(&self, source: &Self) -> Self {
         let mut next = Self {

@@ -1,10 +1,10 @@
 //! What apply guarantees, whatever a leader proposes. The simulator covers whole promotions.
 
+use kuberaft_types::types::{FeatureLevel, LeaseId, LogTime};
+
 use super::*;
 use crate::kv::access::{AccessChange, Principal};
-use crate::kv::internal::{FOOTPRINT_LEVEL, SubmitError, SubmitResult};
-use crate::kv::{Action, Command, Keys, Submission, Work};
-use crate::types::{FeatureLevel, LeaseId, LogTime};
+use crate::kv::{Action, Command, FOOTPRINT_LEVEL, Keys, Submission, SubmitError, SubmitResult, Work};
 
 fn follower() -> Store {
     Store::of(seeded(Store::default().view(), ClusterId(9), LogIndex(1)).unwrap())
@@ -180,13 +180,12 @@ fn an_abridged_revision_makes_the_same_rows_and_needs_its_level() {
 
 #[test]
 fn empty_rows_go_with_any_alarms_and_fences_and_outlast_a_copy_of_users() {
-    use crate::kv::internal::{empty_rows, with_etcd_remains};
     let alarmed = Access::default().changed(&AccessChange::RaiseAlarm(3)).unwrap();
     for (access, fences) in
         [Access::default(), alarmed].into_iter().flat_map(|it| [(it.clone(), vec![]), (it, vec![1])])
     {
-        let access = with_etcd_remains(access, vec![Revision(5), Revision(9)], fences);
+        let access = access.with_etcd_remains(vec![Revision(5), Revision(9)], fences);
         assert_eq!(Access::decode(access.encode().into()).as_ref(), Ok(&access));
-        assert_eq!(empty_rows(&access.with_users_of(&Access::default())), [Revision(5), Revision(9)]);
+        assert_eq!(access.with_users_of(&Access::default()).empty_rows(), [Revision(5), Revision(9)]);
     }
 }

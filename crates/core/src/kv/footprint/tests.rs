@@ -1,12 +1,12 @@
 //! What the memory quota counts, and what one entry may take.
 
 use bytes::Bytes;
+use kuberaft_types::types::{LogIndex, LogTime};
 
 use super::*;
 use crate::kv::access::{AccessChange, Principal};
 use crate::kv::submission::{SubmitError, SubmitResult};
 use crate::kv::{Action, Command, Condition, Keys, Op, OpResult, Store, Submission, Txn, TxnError, Work};
-use crate::types::{LogIndex, LogTime};
 
 const EARLIER_LEVEL: FeatureLevel = FeatureLevel(11);
 const QUOTA_BYTES: u64 = 1 << 20;

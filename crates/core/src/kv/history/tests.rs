@@ -1,11 +1,10 @@
 //! What can be read of earlier revisions, and what a compaction leaves.
 
 use bytes::Bytes;
+use kuberaft_types::types::{LogIndex, LogTime};
 
 use super::*;
-use crate::kv::internal::compacted_rows_at;
 use crate::kv::{Action, Condition, Keys, RangeRequest, RevisionError, StateRecord, Store, Txn, TxnError};
-use crate::types::{LogIndex, LogTime};
 
 fn apply(store: &mut Store, action: impl Into<Action>) -> Result<Revision, TxnError> {
     let command = action.into().into();
@@ -157,9 +156,9 @@ fn the_compacted_rows_of_a_revision_are_those_that_a_range_finds() {
             let mut wanted = store.range(&request).unwrap().rows;
             wanted.retain(|row| row.mod_revision() <= compacted);
             wanted.sort_by_key(Row::revision);
-            assert_eq!(compacted_rows_at(&store, at).unwrap(), Vec::from_iter(&wanted), "at {at}");
+            assert_eq!(store.compacted_rows_at(at).unwrap(), Vec::from_iter(&wanted), "at {at}");
             store.sweep();
         }
-        assert_eq!(compacted_rows_at(&store, compacted.prev()), Err(RevisionError::Compacted));
+        assert_eq!(store.compacted_rows_at(compacted.prev()), Err(RevisionError::Compacted));
     }
 }

@@ -2,12 +2,12 @@
 
 mod pinned;
 
+use kuberaft_types::types::{LeaseId, Revision};
+
 use super::*;
 use crate::kv::access::{AccessChange, Declaration, DeclaredUser, Permission, ROOT, Rights};
-use crate::kv::internal::{SubmitError, stored_bytes};
 use crate::kv::outcomes::{REMEMBERED_MAX, REMEMBERED_MICROS};
-use crate::kv::{Command, Condition, IdempotencyKey, Keys, Op, Submission, Txn, Work};
-use crate::types::{LeaseId, Revision};
+use crate::kv::{Command, Condition, IdempotencyKey, Keys, Op, Submission, SubmitError, Txn, Work};
 
 /// A store of 1 MiB, with the users `root` and `0` to `199`, and all that its checkpoints would have written.
 #[derive(Default)]
@@ -82,10 +82,9 @@ impl Shared {
         let snapshot: Vec<_> = self.store.state_records().collect();
         assert_eq!(
             snapshot.iter().map(StateRecord::size_bytes).sum::<usize>() as u64,
-            stored_bytes(&self.store).0
+            self.store.stored_bytes().0
         );
-        let usage =
-            |view: &View| (view.hash(), leases_of_user(view, &"0".into()), outcomes_of_user(view, "0"));
+        let usage = |view: &View| (view.hash(), view.leases_of_user(&"0".into()), view.outcomes_of_user("0"));
         for records in [&snapshot, &self.written] {
             let (mut again, mut bytes) = (Store::at(self.store.revision()), Vec::new());
             for record in records {
@@ -121,7 +120,7 @@ fn a_lease_is_its_users_until_it_ends_however_it_was_granted() {
     shared.take_leases("0");
     shared.act("1", Action::Renew(vec![id])).unwrap();
     shared.restart();
-    assert_eq!(user_of_lease(shared.store.lease(id).unwrap()), Some("0"));
+    assert_eq!(shared.store.lease(id).unwrap().user(), Some("0"));
     assert_eq!(shared.act("0", with_ttl(Condition::Always)), Err(AccessError::TooManyLeases));
     assert_eq!(shared.once("0", 0, with_ttl(Condition::Always)), first, "a retry needs no lease");
     assert_eq!(shared.act("0", with_ttl(Condition::Absent)), first, "nor does a failed condition");
@@ -134,7 +133,7 @@ fn a_lease_is_its_users_until_it_ends_however_it_was_granted() {
 fn leases_have_no_user_and_no_limit_at_level_5_or_without_authentication() {
     for mut shared in [Shared::new(FeatureLevel(5), true), Shared::new(HOLDINGS_LEVEL, false)] {
         assert_eq!(shared.take_leases("0"), 10_000);
-        assert!(shared.store.leases().all(|lease| user_of_lease(lease).is_none()));
+        assert!(shared.store.leases().all(|lease| lease.user().is_none()));
     }
 }
 
@@ -144,7 +143,7 @@ fn a_user_evicts_only_its_own_outcomes() {
         let mut shared = Shared::new(HOLDINGS_LEVEL, true);
         let other = shared.once("1", 0, txn(1));
         let own: Vec<_> = (0..writes).map(|key| shared.once(greedy, key, txn(ops)).unwrap()).collect();
-        let Holding { held, limit } = outcomes_of_user(&shared.store, greedy);
+        let Holding { held, limit } = shared.store.outcomes_of_user(greedy);
         assert!((40_000_000..=limit).contains(&held), "{held} of {limit}");
         assert_ne!(shared.once(greedy, 0, txn(ops)).unwrap(), own[0]);
         shared.restart();
@@ -171,7 +170,7 @@ fn without_room_a_tenant_is_refused_until_outcomes_expire_and_root_is_not() {
     let mut shared = Shared::new(HOLDINGS_LEVEL, true);
     let first = shared.once("199", 0, txn(1));
     let mut fills = |user: &str| {
-        let writes = outcomes_of_user(&shared.store, user).limit / charge_max(&txn(400).into());
+        let writes = shared.store.outcomes_of_user(user).limit / charge_max(&txn(400).into());
         (0..usize::try_from(writes).unwrap()).all(|key| shared.once(user, key, txn(400)).is_ok())
     };
     assert!((50..190).contains(&(0..190).take_while(|user| fills(&user.to_string())).count()));
@@ -218,7 +217,7 @@ impl Shared {
     fn crowd(&mut self) {
         for user in 100..140 {
             for key in 0..200 {
-                let limit = outcomes_of_user(&self.store, &user.to_string()).limit;
+                let limit = self.store.outcomes_of_user(&user.to_string()).limit;
                 let ops = usize::try_from(limit / 64 / 80).unwrap().max(1);
                 if key < 80 || limit > 1 << 20 {
                     let _ = self.once(&user.to_string(), key, txn(ops));
@@ -232,7 +231,7 @@ impl Shared {
 fn a_retry_is_answered_or_refused_and_never_applied_again() {
     let mut shared = Shared::new(BOUND_LEVEL, true);
     shared.crowd();
-    let limit = outcomes_of_user(&shared.store, "0").limit;
+    let limit = shared.store.outcomes_of_user("0").limit;
     // One outcome can push out all others, and be pushed out by a small one.
     let whole_share = usize::try_from((limit - 384) / 64).unwrap();
     let (crowded, mut written) = (shared.index, Vec::new());
@@ -277,7 +276,8 @@ fn without_authentication_a_bound_refuses_nothing_until_the_room_is_half_used() 
 
 #[test]
 fn an_entry_with_a_bound_decodes_as_its_command_does() {
-    use crate::kv::internal::{WallTime, bound_of, command_bytes, compress_entry, with_bound, with_time};
+    use crate::kv::{bound_of, command_bytes, compress_entry, with_bound};
+    use crate::wall_time::{WallTime, with_time};
     let submission =
         Submission::from(Command::from(Txn::put("k".into(), vec![0; 9_000].into(), Condition::Always)));
     let plain = submission.encode();

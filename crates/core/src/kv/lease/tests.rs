@@ -1,12 +1,12 @@
 //! Leases as etcd has them, in its corners.
 
 use bytes::Bytes;
+use kuberaft_types::types::{Condition, LogIndex, LogTime, Revision, Term};
 
 use super::*;
 use crate::kv::{
     Action, Command, IdempotencyKey, Op, OpResult, StateRecord, Store, Txn, TxnError, TxnResult,
 };
-use crate::types::{Condition, LogIndex, LogTime, Revision, Term};
 
 /// Applies, and returns the rows that were made.
 fn apply(store: &mut Store, action: impl Into<Action>) -> Result<(TxnResult, Vec<String>), TxnError> {

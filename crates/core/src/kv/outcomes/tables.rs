@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
 
 use super::{OutcomeScope, Outcomes, SCOPED};
 use crate::kv::Remembered;
-use crate::types::{FeatureLevel, LogIndex, LogTime};
 
 /// From this level on, the outcome of a write without a bound is pinned.
 pub const PINNED_LEVEL: FeatureLevel = FeatureLevel(12);

@@ -1,11 +1,12 @@
 //! Repeated requests: answered as the first time, refused, or new again once their outcome is forgotten.
 
+use kuberaft_types::types::{LogIndex, Revision};
+
 use super::*;
 use crate::kv::digest::mix;
 use crate::kv::{
     Answer, Command, Condition, IdempotencyKey, OpResult, StateRecord, Store, Txn, TxnError, TxnResult,
 };
-use crate::types::{LogIndex, Revision};
 
 fn named(name: &str, txn: Txn) -> Command {
     Command { action: txn.into(), idempotency_key: Some(IdempotencyKey::new(name.to_owned()).unwrap()) }

@@ -1,12 +1,12 @@
 //! What a quota refuses, what it lets through, and when.
 
 use bytes::Bytes;
+use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision};
 
 use crate::kv::{
     Action, Answer, Command, Condition, IdempotencyKey, Keys, Op, QuotaRecord, RevisionError, StateRecord,
     Store, Txn, TxnError,
 };
-use crate::types::{LeaseId, LogIndex, LogTime, Revision};
 
 /// What one key takes here.
 const ROW_BYTES: u64 = 1_001;

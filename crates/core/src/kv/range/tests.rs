@@ -1,10 +1,10 @@
 //! Ranges as etcd answers them, in its corners.
 
 use bytes::Bytes;
+use kuberaft_types::types::{LogIndex, LogTime};
 
 use super::*;
 use crate::kv::{Action, Condition, Store, Txn};
-use crate::types::{LogIndex, LogTime};
 
 fn apply(store: &mut Store, action: impl Into<Action>) {
     store.execute_command(LogIndex(1), LogTime(0), action.into().into(), &mut Vec::new()).unwrap();

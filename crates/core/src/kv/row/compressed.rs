@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use kuberaft_types::types::{LeaseId, Revision, RowRevision};
 use triomphe::ThinArc;
 
 use super::{Buffer, HEAD_BYTES, IS_COMPRESSED, KEY_AT, Row, RowHead, u32_at};
-use crate::kv::internal::{ExpandedBytes, StoredBytes};
 use crate::kv::values::compression::{compress, expand};
-use crate::types::{LeaseId, Revision, RowRevision};
+use crate::kv::{ExpandedBytes, StoredBytes};
 
 /// The length of a frame, at the end of a row and in front of the frame in a record.
 pub(super) const LENGTH_BYTES: usize = size_of::<u32>();
@@ -104,57 +104,57 @@ impl Row {
         buffer.extend_from_slice_copy(&value);
         Ok((Self::of_record(&mut buffer, Some(frame)), with_key.len() + LENGTH_BYTES + frame.len()))
     }
-}
 
-/// Returns what a row's value takes in a value file.
-#[must_use]
-pub fn stored_len(row: &Row) -> StoredBytes {
-    StoredBytes(row.frame_len().unwrap_or_else(|| row.value_len()) as u64)
-}
-
-/// Returns what a row's value takes once it is loaded.
-#[must_use]
-pub fn expanded_len(row: &Row) -> ExpandedBytes {
-    ExpandedBytes(row.value_len() as u64)
-}
-
-/// Returns whether a row's value is stored as a frame.
-#[must_use]
-pub fn is_compressed(row: &Row) -> bool {
-    row.frame_len().is_some_and(|frame_len| frame_len < row.value_len())
-}
-
-/// Returns what a value file holds of a whole row: its frame, or else its value.
-#[must_use]
-pub fn stored_value(whole: &Row) -> &[u8] {
-    whole.frame().unwrap_or_else(|| whole.value())
-}
-
-/// Returns the whole row with the key and the metadata of `row`, whose value of `length` bytes is `stored`. `None` if that does not
-/// expand.
-#[must_use]
-pub fn with_stored_value(row: &Row, stored: &[u8], length: usize) -> Option<Row> {
-    let (frame, mut expanded) = ((stored.len() != length).then_some(stored), Vec::new());
-    if frame.is_some_and(|frame| !expand(frame, length, &mut expanded)) {
-        return None;
+    /// Returns what a row's value takes in a value file.
+    #[must_use]
+    pub fn stored_len(&self) -> StoredBytes {
+        StoredBytes(self.frame_len().unwrap_or_else(|| self.value_len()) as u64)
     }
-    let value = (if frame.is_some() { &expanded } else { stored }, frame);
-    Some(Row::put_with_frame(
-        row.revision(),
-        row.key(),
-        value,
-        row.create_revision(),
-        row.version(),
-        row.lease(),
-    ))
-}
 
-/// Returns `stub`, which has no place yet, for a value that takes `stored_bytes` in its file.
-#[must_use]
-pub fn compressed_stub(stub: Row, stored_bytes: usize) -> Row {
-    let Some(stored) = stub.stored().filter(|stored| stored_bytes < stored.length as usize) else {
-        return stub;
-    };
-    let head = RowHead::Shared(Arc::clone(stored));
-    Row(ThinArc::from_header_and_slice(head, &stub.joined(&[], &[], Some(stored_bytes))))
+    /// Returns what a row's value takes once it is loaded.
+    #[must_use]
+    pub fn expanded_len(&self) -> ExpandedBytes {
+        ExpandedBytes(self.value_len() as u64)
+    }
+
+    /// Returns whether a row's value is stored as a frame.
+    #[must_use]
+    pub fn is_compressed(&self) -> bool {
+        self.frame_len().is_some_and(|frame_len| frame_len < self.value_len())
+    }
+
+    /// Returns what a value file holds of a whole row: its frame, or else its value.
+    #[must_use]
+    pub fn stored_value(&self) -> &[u8] {
+        self.frame().unwrap_or_else(|| self.value())
+    }
+
+    /// Returns the whole row with the key and the metadata of it, whose value of `length` bytes is `stored`. `None` if that does not
+    /// expand.
+    #[must_use]
+    pub fn with_stored_value(&self, stored: &[u8], length: usize) -> Option<Row> {
+        let (frame, mut expanded) = ((stored.len() != length).then_some(stored), Vec::new());
+        if frame.is_some_and(|frame| !expand(frame, length, &mut expanded)) {
+            return None;
+        }
+        let value = (if frame.is_some() { &expanded } else { stored }, frame);
+        Some(Row::put_with_frame(
+            self.revision(),
+            self.key(),
+            value,
+            self.create_revision(),
+            self.version(),
+            self.lease(),
+        ))
+    }
+
+    /// Returns it, which has no place yet, for a value that takes `stored_bytes` in its file.
+    #[must_use]
+    pub fn compressed_stub(self, stored_bytes: usize) -> Row {
+        let Some(stored) = self.stored().filter(|stored| stored_bytes < stored.length as usize) else {
+            return self;
+        };
+        let head = RowHead::Shared(Arc::clone(stored));
+        Row(ThinArc::from_header_and_slice(head, &self.joined(&[], &[], Some(stored_bytes))))
+    }
 }

@@ -8,16 +8,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuberaft_types::types::{LeaseId, Revision, RowRevision};
 use smallvec::SmallVec;
 use triomphe::ThinArc;
 
 use self::compressed::{LENGTH_BYTES, length_bytes};
-pub use self::compressed::{
-    compressed_stub, expanded_len, is_compressed, stored_len, stored_value, with_stored_value,
-};
 use super::digest::digest_bytes;
 use super::values::{Caching, StoredValue, ValueError, load_rows};
-use crate::types::{LeaseId, Revision, RowRevision};
 
 /// One change of a key: what it holds from then on, or that it is deleted. The history is the list of rows by revision.
 /// A clone shares the memory.
@@ -202,7 +199,6 @@ impl Row {
     }
 
     /// A digest of all of it.
-    #[doc(hidden)]
     #[must_use]
     pub fn digest(&self) -> u64 {
         match &self.0.header.header {
@@ -325,7 +321,6 @@ impl Row {
 }
 
 /// Stubs. Not part of the API.
-#[doc(hidden)]
 impl Row {
     #[inline]
     pub(super) fn stored(&self) -> Option<&Arc<StoredValue>> {
@@ -346,11 +341,13 @@ impl Row {
         self.stored().is_some()
     }
 
+    /// Returns the length of the value, also of a stub.
     #[must_use]
     pub fn value_len(&self) -> usize {
         self.stored().map_or_else(|| self.value().len(), |stored| stored.length as usize)
     }
 
+    /// Returns the checksum of the value, also of a stub.
     #[must_use]
     pub fn value_crc(&self) -> u32 {
         self.stored().map_or_else(|| crc32c::crc32c(self.value()), |stored| stored.crc)

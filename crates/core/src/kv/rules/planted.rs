@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::time::Duration;
 
+use kuberaft_types::internal::{AccessPlant, Plant, Planted, StatePlant};
+use kuberaft_types::types::{Instant, Revision, RowRevision};
+
 use super::sound;
 use crate::kv::{Action, Keys, LeaseRecord, Op, Ops, RowChange, Txn};
-use crate::plant::internal::StatePlant;
-use crate::plant::{AccessPlant, Plant, Planted};
-use crate::types::{Instant, Revision, RowRevision};
 
 const SOUND: sound::StoreRules = sound::StoreRules {};
 

@@ -5,9 +5,10 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use kuberaft_types::internal::Planted;
+use kuberaft_types::types::{Instant, Revision, RowRevision};
+
 use crate::kv::{Action, Keys, LeaseRecord, Op, RowChange, Txn};
-use crate::plant::Planted;
-use crate::types::{Instant, Revision, RowRevision};
 
 /// The rules of a correct store. A value, so that a store can carry other ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

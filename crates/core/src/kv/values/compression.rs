@@ -6,9 +6,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use kuberaft_types::types::FeatureLevel;
 use zstd_safe::{CCtx, DCtx};
-
-use crate::types::FeatureLevel;
 
 /// From this level on, entries, value files, snapshots and backups may hold compressed values.
 pub const COMPRESSION_LEVEL: FeatureLevel = FeatureLevel(9);

@@ -231,7 +231,6 @@ pub fn verify_values(view: &View, is_cancelled: &dyn Fn() -> bool) -> bool {
 }
 
 /// The three places where the state machine looks into a value: a compare, a put that keeps it, and a sort. Not part of the API.
-#[doc(hidden)]
 impl Txn {
     /// Whether it looks into a range of values, or into that of a key which `counts`.
     pub fn reads_values(&self, counts: &dyn Fn(&[u8]) -> bool) -> bool {
@@ -247,7 +246,6 @@ impl Txn {
     }
 }
 
-#[doc(hidden)]
 impl View {
     /// Whether a transaction may wait for the disk, and may fail there.
     #[must_use]
@@ -275,7 +273,6 @@ impl View {
     }
 }
 
-#[doc(hidden)]
 impl Store {
     /// Has values of at least `bytes_min` become stubs from now on.
     #[must_use]

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use cache::{CacheUsage, ValueCache};
+use kuberaft_types::types::Revision;
 pub use load::{Caching, load_rows, scrub_rows, verify_values, whole_records};
 pub use repair::{
     ApplyHold, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, PeerCopy, Repairs, ValueName, ValuePeers,
@@ -31,7 +32,6 @@ pub use repair::{
 };
 
 use super::Row;
-use crate::types::Revision;
 
 /// Values of at least this size leave the memory. The memory quota counts by it, so changing it needs a feature level.
 pub const LARGE_VALUE_BYTES: usize = 512;

@@ -11,14 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_types::types::{Instant, NodeId, RowRevision};
 
 use super::load::{BATCH_BYTES, FailedRead, Wanted, read};
 use super::{PeerSearch, ValueError, ValueFault};
 use crate::health::RepairKind;
-use crate::kv::row::stored_value;
 use crate::kv::rules::StoreRules;
 use crate::kv::{Row, View};
-use crate::types::{Instant, NodeId, RowRevision};
 
 /// Values that are remembered for another attempt. Further ones wait for the next read or scrub.
 const SUSPECTS_MAX: usize = 1024;
@@ -290,7 +289,7 @@ impl Repairs {
         let changed = searches.iter().filter(|search| search.error.fault == ValueFault::Changed);
         let mut patches = Vec::new();
         for (wanted, found) in changed.filter_map(|search| Some((&search.wanted, search.found.as_ref()?))) {
-            match stored_value(found) {
+            match found.stored_value() {
                 stored if stored.len() == wanted.stored_len() => patches.push((wanted.bytes.start, stored)),
                 _ => source.give_up("a repaired value does not fit its place"),
             }

@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
+use kuberaft_types::types::{Instant, Revision};
+
 use super::WatchHub;
 use crate::kv::{Row, RowChange, View};
-use crate::types::{Instant, Revision};
 
 /// A history that no watcher has read for so long is released, and those who need it end as compacted.
 const KEPT_FOR: Duration = Duration::from_secs(30);
@@ -32,7 +33,7 @@ impl CompactedHistory {
     #[must_use]
     pub fn of(state: &View, before: Revision) -> Self {
         let (view, through) = (state.history_from(before), state.compact_revision());
-        let end = if state.holds_previous() { through.next() } else { through };
+        let end = if state.holds_previous_values() { through.next() } else { through };
         let bytes = view.history_rows_before(end).footprint;
         Self { view, through, end, bytes, can_be_kept: bytes <= state.all_states_bytes_max() }
     }
@@ -81,44 +82,6 @@ impl KeptHistory {
     }
 }
 
-/// Lets the watchers of `hub` read `history` until [`release_compacted`] returns it.
-pub fn keep_compacted(hub: &mut WatchHub, history: CompactedHistory, now: Instant) {
-    hub.compacted.push_back(KeptHistory { history, since: now, was_read: false });
-}
-
-/// Returns the oldest histories: at least `count_min`, and all that no watcher needs or reads. `compacted` is the store's compact
-/// revision. It examines every watcher.
-///
-/// Freeing them takes time, so drop them where nobody waits.
-pub fn release_compacted(
-    hub: &mut WatchHub,
-    count_min: usize,
-    compacted: Revision,
-    now: Instant,
-) -> Vec<CompactedHistory> {
-    // A watcher that reads one will need all later ones, and the time that it waits for its turn must not count against it.
-    let mut is_in_use = false;
-    for kept in &mut hub.compacted {
-        is_in_use |= std::mem::take(&mut kept.was_read);
-        if is_in_use {
-            kept.since = now;
-        }
-    }
-    let needed = hub.watchers.values().map(|watcher| watcher.needs(hub.revision.next())).min();
-    let is_useless = |kept: &KeptHistory| {
-        needed.is_none_or(|needed| needed > kept.history.through) || now >= kept.since.after(KEPT_FOR)
-    };
-    let mut released = Vec::new();
-    while let Some(oldest) =
-        hub.compacted.pop_front_if(|oldest| released.len() < count_min || is_useless(oldest))
-    {
-        released.push(oldest.history);
-    }
-    let first_kept = hub.compacted.front().map_or(compacted, |kept| kept.history.view.compact_revision());
-    bound_stale_queues(hub, first_kept);
-    released
-}
-
 /// Takes the queues of the watchers that are furthest behind `first_kept`, which then end as compacted.
 fn bound_stale_queues(hub: &mut WatchHub, first_kept: Revision) {
     let unqueued = hub.revision.next();
@@ -132,5 +95,46 @@ fn bound_stale_queues(hub: &mut WatchHub, first_kept: Revision) {
         if bytes > STALE_QUEUES_BYTES_MAX {
             hub.queued_bytes -= watcher.fall_behind(unqueued);
         }
+    }
+}
+
+impl WatchHub {
+    /// Lets the watchers of it read `history` until [`release_compacted`] returns it.
+    pub fn keep_compacted(&mut self, history: CompactedHistory, now: Instant) {
+        self.compacted.push_back(KeptHistory { history, since: now, was_read: false });
+    }
+
+    /// Returns the oldest histories: at least `count_min`, and all that no watcher needs or reads. `compacted` is the store's compact
+    /// revision. It examines every watcher.
+    ///
+    /// Freeing them takes time, so drop them where nobody waits.
+    pub fn release_compacted(
+        &mut self,
+        count_min: usize,
+        compacted: Revision,
+        now: Instant,
+    ) -> Vec<CompactedHistory> {
+        // A watcher that reads one will need all later ones, and the time that it waits for its turn must not count against it.
+        let mut is_in_use = false;
+        for kept in &mut self.compacted {
+            is_in_use |= std::mem::take(&mut kept.was_read);
+            if is_in_use {
+                kept.since = now;
+            }
+        }
+        let needed = self.watchers.values().map(|watcher| watcher.needs(self.revision.next())).min();
+        let is_useless = |kept: &KeptHistory| {
+            needed.is_none_or(|needed| needed > kept.history.through) || now >= kept.since.after(KEPT_FOR)
+        };
+        let mut released = Vec::new();
+        while let Some(oldest) =
+            self.compacted.pop_front_if(|oldest| released.len() < count_min || is_useless(oldest))
+        {
+            released.push(oldest.history);
+        }
+        let first_kept =
+            self.compacted.front().map_or(compacted, |kept| kept.history.view.compact_revision());
+        bound_stale_queues(self, first_kept);
+        released
     }
 }

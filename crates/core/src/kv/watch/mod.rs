@@ -19,11 +19,12 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::access::{AccessError, Need, Principal};
-use super::{Keys, RevisionError, Row, RowChange, StoreRules, View};
-use crate::types::{Revision, RowRevision};
 use compacted::KeptHistory;
 use interest::Interest;
+use kuberaft_types::types::{Revision, RowRevision};
+
+use super::access::{AccessError, Need, Principal};
+use super::{Keys, RevisionError, Row, RowChange, StoreRules, View};
 
 /// Most changes in the queue of one watcher.
 const QUEUE_CHANGES_MAX: usize = 4_096;
@@ -125,7 +126,9 @@ impl WatchHub {
         self.revision
     }
 
-    pub(super) fn keys_of(&self, id: WatcherId) -> Option<&Keys> {
+    /// Returns what a watcher watches, unless it has ended.
+    #[must_use]
+    pub fn keys_of(&self, id: WatcherId) -> Option<&Keys> {
         self.watchers.get(&id).map(|watcher| &watcher.keys)
     }
 

@@ -1,10 +1,10 @@
 //! What watchers receive, and which of them a change reaches.
 
 use bytes::Bytes;
+use kuberaft_types::types::{LogIndex, LogTime};
 
 use super::*;
 use crate::kv::{Action, Command, Condition, Store, Txn};
-use crate::types::{LogIndex, LogTime};
 
 /// A store whose changes a hub is told of.
 struct Watched {
@@ -258,10 +258,11 @@ fn a_watcher_crosses_the_revisions_that_a_restore_skipped_but_cannot_begin_among
 mod compacted {
     use std::time::Duration;
 
-    use super::super::compacted::{CompactedHistory, keep_compacted, release_compacted};
+    use kuberaft_types::types::Instant;
+
+    use super::super::compacted::CompactedHistory;
     use super::*;
     use crate::kv::Op;
-    use crate::types::Instant;
 
     const KEYS: usize = QUEUE_CHANGES_MAX + 1;
 
@@ -289,7 +290,7 @@ mod compacted {
         }
 
         fn release(&mut self, count_min: usize, now: Instant) -> usize {
-            release_compacted(&mut self.hub, count_min, self.store.compact_revision(), now).len()
+            self.hub.release_compacted(count_min, self.store.compact_revision(), now).len()
         }
 
         fn drain(&mut self, id: WatcherId) -> Result<usize, RevisionError> {
@@ -327,7 +328,7 @@ mod compacted {
             }
             for _ in 0..2 {
                 let history = watched.compact();
-                keep_compacted(&mut watched.hub, history, Instant(0));
+                watched.hub.keep_compacted(history, Instant(0));
             }
             let now = Instant(0).after(Duration::from_secs(seconds));
             watched.release(0, now);
@@ -346,7 +347,7 @@ mod compacted {
             let id = watched.hub.watch(Keys::prefix(b"a"), None);
             watched.delete_all();
             let history = watched.compact();
-            keep_compacted(&mut watched.hub, history, Instant(0));
+            watched.hub.keep_compacted(history, Instant(0));
             watched.publish();
             let first_part = watched.take(id, 1).unwrap().changes.len();
             assert_eq!(watched.release(count_min, Instant(0).after(Duration::from_hours(1))), count_min);
@@ -368,7 +369,7 @@ mod compacted {
         assert_eq!(large.dropped_rows().count(), 2 * KEYS);
         assert_eq!(large.size_bytes(), large.dropped_rows().map(Row::footprint).sum::<u64>());
         assert_eq!(small.size_bytes(), 0);
-        keep_compacted(&mut watched.hub, small, Instant(0));
+        watched.hub.keep_compacted(small, Instant(0));
         let kept = watched.hub.compacted[0].from(watched.store.revision()).unwrap();
         assert!(watched.store.kept().1 > 2 * KEYS && kept.kept().1 < 64);
     }

@@ -1,8 +1,9 @@
 //! Which nodes are added, which replace others, and which are refused.
 
+use kuberaft_raft::Member;
+use kuberaft_types::types::Session;
+
 use super::*;
-use crate::raft::Member;
-use crate::types::Session;
 
 const ELECTION: Duration = Duration::from_millis(300);
 const REPLACE_AFTER: Duration = Duration::from_secs(3);

@@ -1,10 +1,11 @@
 //! Who gives way to whom.
 
+use kuberaft_raft::{Configuration, Member};
+use kuberaft_types::types::{LogPosition, NodeId, Session, Term};
+
 use super::*;
 use crate::membership::InitialMember;
 use crate::membership::testimony::LogSummary;
-use crate::raft::{Configuration, Member};
-use crate::types::{LogPosition, NodeId, Session, Term};
 
 const X: ClusterId = ClusterId(0x10);
 const Y: ClusterId = ClusterId(0x20);

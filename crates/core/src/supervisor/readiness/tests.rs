@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use kuberaft_raft::{Configuration, Member};
+use kuberaft_types::types::{NodeId, Session};
+
 use super::*;
-use crate::raft::{Configuration, Member};
-use crate::types::{NodeId, Session};
 
 const CURRENT: Currency = Currency::AsOf(Duration::ZERO);
 

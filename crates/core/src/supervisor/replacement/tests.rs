@@ -1,8 +1,9 @@
 //! Each guard, by itself, stops the repair of member 1 of three.
 
+use kuberaft_raft::{Configuration, Member};
+use kuberaft_types::types::Term;
+
 use super::*;
-use crate::raft::{Configuration, Member};
-use crate::types::Term;
 
 fn member(id: u64) -> (NodeId, Member) {
     (NodeId(id), Member { name: id.to_string(), peer_addr: Some("here".into()), ..Member::default() })

@@ -30,6 +30,10 @@ mod view;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuberaft_raft::Change;
+use kuberaft_types::internal::{Planted, StatePlant};
+use kuberaft_types::types::{Instant, LogIndex, NodeId};
+
 pub use self::leaderless::{RepairStep, RolloutRepair};
 pub use self::placement::ZoneSpread;
 pub(crate) use self::rollout::Rollout;
@@ -48,10 +52,6 @@ use super::{MemberState, ReplicaFacts, Sacrifice};
 use crate::health::{FindingCode, MemberNews};
 use crate::membership::rollout::RolloutStep;
 use crate::membership::{Reconciliation, stranded};
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
-use crate::raft::Change;
-use crate::types::{Instant, LogIndex, NodeId};
 
 /// What a member does next about its StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::raft::Configuration;
+use kuberaft_raft::Configuration;
 
 /// How the voters are spread over the zones.
 #[derive(Clone, Debug, PartialEq, Eq)]

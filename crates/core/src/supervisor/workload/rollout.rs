@@ -1,7 +1,7 @@
 //! A new pod template: which pod is replaced next, so that the rollout never has more than one member away.
 
 use super::view::{MemberProcess, MemberRoll, PodFacts, ReleaseView};
-use crate::membership::internal::awaits_promotion;
+use crate::membership::awaits_promotion;
 use crate::membership::rollout::RolloutStep;
 
 /// One look at the pods of an earlier template.

@@ -3,12 +3,13 @@
 //! All that leave go in one change. The StatefulSet deletes all surplus pods within milliseconds; removing one by one
 //! would get stuck, since after the first removal the next one to leave may be needed for the majority.
 
+use kuberaft_raft::{Change, Configuration};
+use kuberaft_types::internal::StatePlant;
+use kuberaft_types::types::NodeId;
+
 use super::view::{MemberRoll, ReleaseView};
 use crate::membership::{Reconciliation, Workload};
-use crate::plant::internal::StatePlant;
-use crate::raft::{Change, Configuration};
 use crate::supervisor::Sacrifice;
-use crate::types::NodeId;
 
 /// Compares the members with what the StatefulSet wants. Members that are no pods of this StatefulSet are left alone.
 pub(crate) fn next_scaling_step(members: &MemberRoll<'_>, view: &ReleaseView) -> Reconciliation {

@@ -6,12 +6,12 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use kuberaft_types::internal::{Planted, StatePlant};
+use kuberaft_types::types::{Instant, NodeId};
+
 use crate::health::{FindingCode, MemberNews};
-use crate::plant::Planted;
-use crate::plant::internal::StatePlant;
 use crate::supervisor::timers::{BUSY_LOOK_INTERVAL, LEAVE_NOTICE, POD_START_PATIENCE};
 use crate::supervisor::{MemberState, ReplicaFacts};
-use crate::types::{Instant, NodeId};
 
 /// What one look at its StatefulSet tells a pod that stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuberaft_types::types::Instant;
+
 use super::view::{MemberProcess, MemberRoll, PodFacts, ReleaseView};
 use crate::supervisor::timers::{POD_START_PATIENCE, POD_STUCK_AFTER};
-use crate::types::Instant;
 
 /// An Event holds 1,024 bytes, and the commands come first.
 const CAUSE_CHARS_MAX: usize = 160;

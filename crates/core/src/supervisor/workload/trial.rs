@@ -3,10 +3,11 @@
 //! So few voters cannot try a template: the first pod that fails takes the quorum with it. So one remaining pod tries it first, while
 //! the surplus members still vote. The scale-down then waits for that pod like for any other.
 
+use kuberaft_types::types::NodeId;
+
 use super::rollout::Rollout;
 use super::view::{GracePeriod, MemberRoll, PodFacts, ReleaseView};
 use crate::supervisor::timers::GRACE_RESERVE;
-use crate::types::NodeId;
 
 impl ReleaseView {
     /// Returns whether the wanted pods have no quorum once one of them fails.

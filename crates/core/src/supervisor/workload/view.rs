@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_raft::Configuration;
+use kuberaft_types::internal::Planted;
+use kuberaft_types::types::NodeId;
+
 use super::staging::{Restarts, Staging};
 use crate::health::{FindingCode, MemberNews};
-use crate::membership::internal::SilenceCause;
-use crate::membership::{MemberHealth, Pod, Workload};
-use crate::plant::Planted;
-use crate::raft::Configuration;
+use crate::membership::{MemberHealth, Pod, SilenceCause, Workload};
 use crate::supervisor::{MemberState, ReplicaFacts, Sacrifice};
-use crate::types::NodeId;
 
 /// What the kubelet last reported of a member's container.
 ///

@@ -8,8 +8,7 @@ use axum::http::Request;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::{BufMut, Bytes};
-use kuberaft_core::kv::Action;
-use kuberaft_core::kv::internal::{FOOTPRINT_LEVEL, changes_after};
+use kuberaft_core::kv::{Action, FOOTPRINT_LEVEL};
 use kuberaft_types::types::LeaseId;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
@@ -169,7 +168,7 @@ async fn until(mut is_met: impl FnMut() -> bool) -> bool {
 /// What the manual says that both slots for backups take.
 fn backup_slots_bytes(server: &TestServer) -> i64 {
     let view = server.service.handle().unwrap().store().unwrap().view();
-    let (rows, leases) = (changes_after(&view, view.compact_revision()), view.leases().count() as u64);
+    let (rows, leases) = (view.changes_after(view.compact_revision()), view.leases().count() as u64);
     2 * ((1 << 20) + 16 * rows + 64 * leases).cast_signed()
 }
 

@@ -3,12 +3,11 @@
 use kuberaft_core::kv::access::{
     AccessChange, Declaration, DeclaredUser, Permission, Principal, Rights, TenantQuota,
 };
-use kuberaft_core::kv::internal::{
-    ClockReading, FOOTPRINT_LEVEL, StateMachine, StateRecord, WallTime, mark_time,
-};
 use kuberaft_core::kv::{
-    Action, Command, Keys, KnownLeader, LeaseTimer, Op, RangeRequest, Sort, SortBy, Store, Submission, Work,
+    Action, Command, FOOTPRINT_LEVEL, Keys, KnownLeader, LeaseTimer, Op, RangeRequest, Sort, SortBy,
+    StateRecord, Store, Submission, Work,
 };
+use kuberaft_core::wall_time::{ClockReading, WallTime};
 use kuberaft_types::types::{Instant, LeaseId, LogIndex, LogTime, Term};
 
 use super::allocator::Meter;
@@ -29,7 +28,7 @@ impl Member {
     fn submit(&mut self, work: Work) -> Vec<StateRecord> {
         self.applied += 1;
         let (mut changes, time) = (Vec::new(), LogTime(self.applied));
-        mark_time(&mut self.store, ClockReading { wall: WallTime(0), log: time }, &mut changes);
+        self.store.mark_time(ClockReading { wall: WallTime(0), log: time }, &mut changes);
         let submission = Submission { principal: Some(Principal::Member), shown: Vec::new(), work };
         self.store.execute(FOOTPRINT_LEVEL, LogIndex(self.applied), time, submission, &mut changes).unwrap();
         changes

@@ -8,7 +8,6 @@ use futures_util::StreamExt;
 use kuberaft_backup::{etcd_hash, write_etcd_snapshot};
 use kuberaft_core::kv::access::AccessChange;
 use kuberaft_core::kv::follow::FollowChange;
-use kuberaft_core::kv::internal::row_estimate;
 use kuberaft_core::kv::{Keys, RevisionError};
 use kuberaft_core::membership::AdminRequest;
 use kuberaft_runtime::driver::RoleName;
@@ -174,7 +173,7 @@ impl Call {
                 self.permit
                     .trace
                     .note(|notes| notes.read(&Keys::prefix(b""), view.count(&Keys::prefix(b""))));
-                let bytes = usize::try_from(row_estimate(&view)).unwrap_or_default() * HASHED_ROW_BYTES;
+                let bytes = usize::try_from(view.row_estimate()).unwrap_or_default() * HASHED_ROW_BYTES;
                 let hashing = move |_: &dyn Fn() -> bool| Some(etcd_hash(&view, at));
                 let hash = self
                     .service

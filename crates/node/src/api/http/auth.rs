@@ -10,7 +10,7 @@ use kuberaft_client::client::wire::{
     QuotaEntry, QuotaLimits, RoleEntry, UserEntry,
 };
 use kuberaft_core::kv::access::{AccessChange, Principal, Right, Rights, TenantUsage};
-use kuberaft_core::kv::internal::{role_named, user_named};
+use kuberaft_core::kv::{role_named, user_named};
 use kuberaft_types::types::Password;
 use serde::de::DeserializeOwned;
 use serde_json::json;

@@ -13,7 +13,7 @@ use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, SelectAll, StreamExt};
-use kuberaft_core::membership::internal::{MemberSilence, SilenceCause};
+use kuberaft_core::membership::{MemberSilence, SilenceCause};
 use kuberaft_runtime::driver::unix_ms;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::types::NodeId;

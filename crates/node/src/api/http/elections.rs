@@ -2,7 +2,7 @@
 
 use axum::extract::Request;
 use kuberaft_client::client::internal::{ElectionEntry, ElectionsReport};
-use kuberaft_core::internal::MemberState;
+use kuberaft_core::supervisor::MemberState;
 use kuberaft_runtime::driver::{ElectionCause, Handle, ReplicaStatus};
 
 use super::HttpResult;

@@ -162,7 +162,7 @@ fn of_cluster(service: &Service, health: &HealthReport) -> ClusterMetrics {
     }
     if let Ok(replica) = service.handle() {
         let repairs = &service.oversight.state().repairs;
-        for kind in kuberaft_core::internal::RepairKind::ALL {
+        for kind in kuberaft_core::health::RepairKind::ALL {
             metrics.repairs_total.with_label_values(&[kind.as_str()]).inc_by(repairs.total(kind));
         }
         metrics

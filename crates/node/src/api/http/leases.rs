@@ -5,7 +5,6 @@ use kuberaft_client::client::internal::RevokedLeases;
 use kuberaft_client::client::wire::{
     DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeaseTime, ListedLease, TTL_SECONDS_MAX,
 };
-use kuberaft_core::kv::internal::user_of_lease;
 use kuberaft_types::internal::shown_name;
 use kuberaft_types::types::LeaseId;
 
@@ -55,7 +54,7 @@ pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
             let record = lease.record();
             let mut listed =
                 ListedLease::from(LeaseEntry { lease: record.id, ttl_seconds: record.ttl_seconds });
-            listed.user = user_of_lease(lease).filter(|user| shows(user)).map(str::to_owned);
+            listed.user = lease.user().filter(|user| shows(user)).map(str::to_owned);
             listed.keys = Some(lease.key_count() as u64);
             listed.remaining_seconds = leases.remaining_seconds(lease);
             text.extend((number > 0).then_some(b','));

@@ -3,8 +3,7 @@
 use axum::extract::Request;
 use bytes::Bytes;
 use kuberaft_client::client::wire::Text;
-use kuberaft_core::kv::internal::decode_outline;
-use kuberaft_core::kv::{Action, Op, Txn, Work};
+use kuberaft_core::kv::{Action, Op, Txn, Work, decode_outline};
 use kuberaft_runtime::driver::{Entry, Payload};
 use kuberaft_types::types::{LogIndex, Term};
 use serde::Serialize;

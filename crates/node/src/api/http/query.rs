@@ -10,8 +10,8 @@ use kuberaft_backup::parse_rfc3339;
 use kuberaft_client::client::internal::X_APPLIED;
 use kuberaft_client::client::wire::{Consistency, IDEMPOTENCY_KEY};
 use kuberaft_client::input;
-use kuberaft_core::kv::internal::WallTime;
 use kuberaft_core::kv::{Condition, IdempotencyKey};
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_types::internal::shown_name;
 use kuberaft_types::types::{LeaseId, LogIndex, Revision};
 

@@ -10,7 +10,7 @@ use kuberaft_client::client::internal::StatusExtras;
 use kuberaft_client::client::wire::{
     AlarmEntry, AlarmsReport, LeaderReport, MemberReport, StatusReport, StoreUsage,
 };
-use kuberaft_core::internal::Ailment;
+use kuberaft_core::health::Ailment;
 use kuberaft_runtime::driver::{Handle, Member, ReplicaStatus, SupervisedReplica};
 use kuberaft_types::internal::HealthReport;
 use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};

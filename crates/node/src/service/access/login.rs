@@ -7,7 +7,7 @@ use std::time::Duration;
 use kuberaft_core::kv::access::{
     AccessChange, AccessError, LOGOUT_LEVEL, LoginId, LoginStamp, Principal, ROOT, User,
 };
-use kuberaft_core::kv::internal::{is_ahead_of_restored, user_named};
+use kuberaft_core::kv::user_named;
 use kuberaft_types::types::Password;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
@@ -207,7 +207,7 @@ impl AccessOps {
         let is_ahead = || {
             let (view, revision) = (replica.access(), login.revision.unwrap_or(0));
             is_from_member && revision > view.access().revision()
-                || is_ahead_of_restored(view.access(), revision)
+                || view.access().is_ahead_of_restored(revision)
         };
         if is_ahead() {
             self.local.read_barrier(deadline).await?;

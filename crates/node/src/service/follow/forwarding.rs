@@ -6,10 +6,9 @@ use kuberaft_backup::follow::ports::{Call, FollowHost, FollowSource};
 use kuberaft_backup::follow::{FollowError, RequestKind, catch_up, route};
 use kuberaft_core::kv::access::AccessError;
 use kuberaft_core::kv::follow::{FollowChange, FollowPhase, is_provisional};
-use kuberaft_core::kv::internal::{StateMachine, StateRecord};
 use kuberaft_core::kv::{
-    Action, Command, IdempotencyKey, Lease, LeaseRecord, Op, OpResult, Row, Store, Submission, Txn,
-    TxnResult, View, Work,
+    Action, Command, IdempotencyKey, Lease, LeaseRecord, Op, OpResult, Row, StateRecord, Store, Submission,
+    Txn, TxnResult, View, Work,
 };
 use kuberaft_runtime::driver::{StoreGuard, WriteOutcome};
 use kuberaft_types::types::{Consistency, LeaseId, LogIndex, Revision};

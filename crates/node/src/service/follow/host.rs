@@ -9,8 +9,7 @@ use kuberaft_backup::follow::ports::{FollowEvent, FollowHost};
 use kuberaft_backup::follow::{FollowError, FollowTask};
 use kuberaft_core::kv::access::{AccessChange, AccessError, Principal};
 use kuberaft_core::kv::follow::{FollowChange, FollowState, FollowStep};
-use kuberaft_core::kv::internal::{ABRIDGED_LEVEL, AbridgedRevision, SubmitError};
-use kuberaft_core::kv::{Submission, View, Work};
+use kuberaft_core::kv::{ABRIDGED_LEVEL, AbridgedRevision, Submission, SubmitError, View, Work};
 use kuberaft_runtime::driver::{Handle, Refusal, WriteSource};
 use kuberaft_types::types::{ClusterId, Revision};
 use tokio::task::spawn_blocking;
@@ -146,7 +145,7 @@ impl FollowHost for Follower {
         self.replica
             .store()
             .map(|store| store.view())
-            .ok_or_else(|| FollowError::Delayed(kuberaft_core::internal::LOADING.into()))
+            .ok_or_else(|| FollowError::Delayed(kuberaft_core::supervisor::LOADING.into()))
     }
 
     fn state(&self) -> FollowState {

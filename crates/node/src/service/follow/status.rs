@@ -8,7 +8,6 @@ use kuberaft_backup::follow::{FollowError, FollowTask};
 use kuberaft_client::client::wire::{FollowReport, FollowStage};
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::follow::{FollowFault, FollowPhase, FollowState};
-use kuberaft_core::kv::internal::time_of_revision;
 use kuberaft_runtime::driver::unix_ms;
 use kuberaft_types::types::{LeaseId, Revision};
 use serde::{Deserialize, Serialize};
@@ -45,7 +44,7 @@ pub(in crate::service) fn stage_of(state: &FollowState) -> FollowStage {
 
 /// All members agree on it.
 fn second_of(view: &View, revision: Revision) -> Option<u64> {
-    Some(time_of_revision(view, revision)?.0 / 1_000_000)
+    Some(view.time_of_revision(revision)?.0 / 1_000_000)
 }
 
 /// The source ends leases by itself, which no client has to be moved for.

@@ -4,8 +4,9 @@ use std::sync::atomic::Ordering;
 
 use kuberaft_client::client::internal::QuotaUsage;
 use kuberaft_client::tls::internal::certificate_expiries;
-use kuberaft_core::internal::{Condition, FindingCode, ReplicaFacts, Survey, condition_of};
-use kuberaft_core::kv::internal::{FOOTPRINT_LEVEL, tenants_near_quota};
+use kuberaft_core::health::{Condition, FindingCode};
+use kuberaft_core::kv::FOOTPRINT_LEVEL;
+use kuberaft_core::supervisor::{ReplicaFacts, Survey, condition_of};
 use kuberaft_runtime::driver::{Handle, ReplicaStatus, SupervisedReplica, replica_facts, unix_ms};
 use kuberaft_types::internal::HealthReport;
 use kuberaft_types::types::NodeId;
@@ -103,7 +104,7 @@ impl HealthOps {
             return Vec::new();
         };
         // The status needs no credentials, so the tenant is not named.
-        let has_full_tenant = tenants_near_quota(&store) > 0;
+        let has_full_tenant = store.tenants_near_quota() > 0;
         let exceeded =
             [store.quota(), store.memory_quota()].map(|quota| quota.is_some_and(|quota| quota.is_exceeded));
         let usages = quotas(&store);

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kuberaft_core::internal::{CodedReason, Currency, Obstacle, ReadinessFacts, STALENESS_MAX, obstacles};
 use kuberaft_core::kv::access::AccessError;
+use kuberaft_core::supervisor::{CodedReason, Currency, Obstacle, ReadinessFacts, STALENESS_MAX, obstacles};
 use kuberaft_runtime::driver::{Handle, ReplicaStatus, replica_facts};
 use tokio::time::{Instant, sleep, timeout_at};
 

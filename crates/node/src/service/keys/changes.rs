@@ -4,7 +4,6 @@ use bytes::Bytes;
 use kuberaft_backup::rfc3339;
 use kuberaft_client::client::internal::{ChangePage, ChangesFrom, KeyChange};
 use kuberaft_client::client::wire::Text;
-use kuberaft_core::kv::internal::{changes_after, time_of_revision};
 use kuberaft_core::kv::{Keys, RowChange, View};
 use kuberaft_types::types::{Consistency, Revision};
 use tokio::time::Instant;
@@ -35,7 +34,7 @@ impl KeyOps {
         let keys = Keys::prefix(&query.prefix);
         let view = self.reading(permit, &keys, Consistency::Linearizable, true, deadline).await?.view();
         if !matches!(query.from, ChangesFrom::Cursor(_)) {
-            permit.trace.note(|notes| notes.read(&keys, changes_after(&view, view.compact_revision())));
+            permit.trace.note(|notes| notes.read(&keys, view.changes_after(view.compact_revision())));
         }
         self.scan(permit, deadline, move |is_cancelled| {
             let page = query.page(&view, is_cancelled);
@@ -94,7 +93,7 @@ impl ChangeQuery {
                 key_bytes += row.key().len();
                 page.changes.push(KeyChange {
                     revision,
-                    time: time_of_revision(view, revision).map(rfc3339),
+                    time: view.time_of_revision(revision).map(rfc3339),
                     key: Text::new(row.key()),
                     deleted: row.is_deletion(),
                     value_bytes: row.value_len(),

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_backup::rfc3339;
 use kuberaft_core::kv::access::Need;
-use kuberaft_core::kv::internal::{TimeError, WallTime, changes_after, revision_at, time_of_revision};
-use kuberaft_core::kv::{Keys, RevisionError, Row, RowChange, View};
+use kuberaft_core::kv::{Keys, RevisionError, Row, RowChange, TimeError, View};
+use kuberaft_core::wall_time::WallTime;
 use kuberaft_runtime::driver::wall_time;
 use kuberaft_types::types::{Consistency, Revision};
 use tokio::time::Instant;
@@ -53,7 +53,7 @@ impl KeyOps {
             .await?
             .view();
         let changes =
-            changes_after(&view, since.unwrap_or_default().max(view.compact_revision()).min(view.revision()));
+            view.changes_after(since.unwrap_or_default().max(view.compact_revision()).min(view.revision()));
         permit.trace.note(|notes| notes.read(&Keys::One(key.clone()), changes));
         let scan = move |is_cancelled: &dyn Fn() -> bool| page(&view, &key, since, is_cancelled).transpose();
         self.scan(permit, deadline, scan).await?
@@ -70,7 +70,7 @@ impl KeyOps {
         if revision > store.revision() {
             return Err(RevisionError::Future.into());
         }
-        Ok(time_of_revision(&store, revision))
+        Ok(store.time_of_revision(revision))
     }
 
     /// Returns the revision that the store had at `time`, and when that was made.
@@ -93,8 +93,8 @@ impl KeyOps {
         let (last, is_current) = (view.revision(), self.following.check_current(&view));
         let scan = move |_: &dyn Fn() -> bool| {
             Some(
-                revision_at(&view, time, wall_time())
-                    .map(|revision| (revision, time_of_revision(&view, revision))),
+                view.revision_at(time, wall_time())
+                    .map(|revision| (revision, view.time_of_revision(revision))),
             )
         };
         let found = self.scan(permit, deadline, scan).await?.map_err(unknown_time)?;
@@ -175,7 +175,7 @@ fn page(
         bytes += change.row().value_len();
         page.changes.push(change.clone());
         let revision = change.row().mod_revision();
-        page.times.extend(time_of_revision(view, revision).map(|time| (revision, time)));
+        page.times.extend(view.time_of_revision(revision).map(|time| (revision, time)));
     }
     Ok(Some(page))
 }

@@ -12,10 +12,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, AccessError, Need, Principal, Right};
-use kuberaft_core::kv::internal::KEPT_BYTES_MAX;
 use kuberaft_core::kv::{
-    Action, Command, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission, Txn, TxnError,
-    TxnLimits, TxnResult, View, Work,
+    Action, Command, KEPT_BYTES_MAX, Keys, RangeRequest, RangeResult, Row, ShapeError, SortBy, Submission,
+    Txn, TxnError, TxnLimits, TxnResult, View, Work,
 };
 use kuberaft_runtime::driver::StoreGuard;
 use kuberaft_types::types::{Consistency, Revision, SMALL_REQUEST_BYTES};

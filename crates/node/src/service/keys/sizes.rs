@@ -7,7 +7,6 @@ use std::hash::BuildHasher;
 use bytes::Bytes;
 use kuberaft_client::client::internal::{SizeReport, SizeRow};
 use kuberaft_client::client::wire::Text;
-use kuberaft_core::kv::internal::{changes_after, current_rows};
 use kuberaft_core::kv::{Keys, Row, View};
 use kuberaft_types::internal::key_group;
 use kuberaft_types::types::Consistency;
@@ -35,7 +34,7 @@ impl KeyOps {
     ) -> Result<SizeReport, RequestError> {
         let keys = Keys::prefix(&prefix);
         let view = self.reading(permit, &keys, Consistency::Linearizable, false, deadline).await?.view();
-        let rows = if is_history { changes_after(&view, view.compact_revision()) } else { view.count(&keys) };
+        let rows = if is_history { view.changes_after(view.compact_revision()) } else { view.count(&keys) };
         permit.trace.note(|notes| notes.read(&keys, rows));
         let scan = if is_history { of_history } else { of_values };
         let bytes = if is_history {
@@ -63,7 +62,7 @@ fn of_values(
     let keys = Keys::prefix(prefix);
     let mut report = SizeReport::default();
     let mut largest = LargestRows::new(limit);
-    for (scanned, row) in current_rows(view, &keys).enumerate() {
+    for (scanned, row) in view.rows(&keys).enumerate() {
         if scanned % BATCH_ROWS == 0 && is_cancelled() {
             return None;
         }
@@ -80,7 +79,7 @@ fn of_history(
     limit: usize,
     is_cancelled: &dyn Fn() -> bool,
 ) -> Option<SizeReport> {
-    let passes = changes_after(view, view.compact_revision()).div_ceil(PASS_CHANGES).max(1);
+    let passes = view.changes_after(view.compact_revision()).div_ceil(PASS_CHANGES).max(1);
     let hasher = foldhash::fast::RandomState::default();
     let mut report = SizeReport::default();
     let (mut largest_keys, mut largest_prefixes) = (LargestRows::new(limit), LargestRows::new(limit));

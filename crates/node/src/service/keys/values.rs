@@ -1,9 +1,8 @@
 //! Loads the values of a response. An I/O thread takes those that are cached, and never waits for the disk.
 
-use kuberaft_core::internal::Ailment;
+use kuberaft_core::health::Ailment;
 use kuberaft_core::kv::access::Principal;
-use kuberaft_core::kv::internal::{Caching, StateMachine, ValueError, load_rows};
-use kuberaft_core::kv::{Command, Row, Store, Submission, Txn, Work};
+use kuberaft_core::kv::{Caching, Command, Row, Store, Submission, Txn, ValueError, Work, load_rows};
 use kuberaft_types::types::LogTime;
 use tokio::time::Instant;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use kuberaft_core::internal::Obstacle;
-use kuberaft_core::membership::internal::awaits_promotion;
+use kuberaft_core::membership::awaits_promotion;
+use kuberaft_core::supervisor::Obstacle;
 use kuberaft_runtime::driver::Handle;
 use tokio::time::{Instant, sleep};
 

@@ -1,6 +1,6 @@
 //! The read barrier, and the view of the store.
 
-use kuberaft_core::internal::LOADING;
+use kuberaft_core::supervisor::LOADING;
 use kuberaft_runtime::driver::{Handle, Refusal, StoreGuard, WriteOutcome};
 use kuberaft_types::types::Consistency;
 use tokio::time::{Instant, timeout_at};

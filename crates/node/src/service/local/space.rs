@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use kuberaft_client::client::internal::QuotaUsage;
 use kuberaft_core::kv::View;
-use kuberaft_core::kv::internal::lease_bytes;
 
 use super::LocalReplica;
 
@@ -35,7 +34,7 @@ impl LocalReplica {
 /// Returns the usage of the quota and of the memory quota.
 pub(in crate::service) fn quotas(state: &View) -> [QuotaUsage; 2] {
     [
-        ("quota", "--quota-bytes", state.live_bytes(), lease_bytes(state), state.quota()),
+        ("quota", "--quota-bytes", state.live_bytes(), state.lease_bytes(), state.quota()),
         (
             "memory quota",
             "--memory-quota-bytes",

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use kuberaft_core::internal::{ArchiveId, ArchiveNews, News};
+use kuberaft_core::bulletin::ArchiveId;
+use kuberaft_core::health::ArchiveNews;
+use kuberaft_core::supervisor::News;
 use kuberaft_runtime::driver::unix_ms;
 use kuberaft_types::types::{ClusterId, LogIndex};
 use serde::{Deserialize, Serialize};

@@ -8,11 +8,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use kuberaft_core::membership::internal::{MemberSilence, replacement};
 use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, Admission, ClusterView,
-    JoinOrigin, JoinStep, PodCheck, RemovedBy, ToLeader, check_new_member, check_peer_addr, is_done, on_join,
-    on_join_without_leader, removed_by, silent_before_replaced,
+    JoinOrigin, JoinStep, MemberSilence, PodCheck, RemovedBy, ToLeader, check_new_member, check_peer_addr,
+    is_done, on_join, on_join_without_leader, removed_by, replacement, silent_before_replaced,
 };
 use kuberaft_runtime::MemberUrls;
 use kuberaft_runtime::driver::{Configuration, Handle, NewMember, ReplicaStatus};

@@ -1,7 +1,7 @@
 //! Whether the last upgrade can be rolled back, and its finalization by an administrator.
 
 use kuberaft_client::client::internal::RollbackReport;
-use kuberaft_core::internal::Finalization;
+use kuberaft_core::bulletin::Finalization;
 use kuberaft_core::membership::{AdminError, AdminReason, AdminRequest};
 use kuberaft_runtime::driver::{Change, Configuration, Handle, ReplicaStatus};
 use kuberaft_types::types::{FeatureLevel, LogIndex};

@@ -3,9 +3,9 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use kuberaft_core::internal::was_complete;
-use kuberaft_core::kv::internal::Repairs;
+use kuberaft_core::kv::Repairs;
 use kuberaft_core::membership::Administrator;
+use kuberaft_core::supervisor::was_complete;
 use kuberaft_runtime::driver::{Handle, SupervisedReplica, replica_facts};
 use tokio::time::Instant;
 

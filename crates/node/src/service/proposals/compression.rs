@@ -1,8 +1,7 @@
 //! Compresses the large values of a write, once, on the member that takes the request.
 
 use bytes::Bytes;
-use kuberaft_core::kv::Submission;
-use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, compress_entry};
+use kuberaft_core::kv::{COMPRESSION_LEVEL, Submission, compress_entry};
 use kuberaft_runtime::driver::Handle;
 use tokio::task::spawn_blocking;
 

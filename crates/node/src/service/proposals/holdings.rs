@@ -1,11 +1,10 @@
 //! Tells users what they hold of leases and idempotency outcomes, and why apply has refused them more.
 
 use kuberaft_core::kv::access::{AccessError, Principal};
-use kuberaft_core::kv::internal::{
-    HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, PINNED_BYTES_MAX, SubmitError,
-    leases_of_user, outcomes_of_user, pinned_of_user, user_named,
+use kuberaft_core::kv::{
+    HOLDINGS_LEVEL, Holding, OUTCOME_BYTES_MAX, OUTCOMES_BYTES_MAX, PINNED_BYTES_MAX, SubmitError, TxnError,
+    View, user_named,
 };
-use kuberaft_core::kv::{TxnError, View};
 use kuberaft_types::internal::shown_name;
 
 use super::ProposalOps;
@@ -19,7 +18,7 @@ impl ProposalOps {
         let replica = self.local.handle().ok().filter(|replica| replica.feature_level() >= HOLDINGS_LEVEL)?;
         let store = replica.store()?;
         let is_tenant = store.access().is_enabled() && !user_named(store.access(), name)?.is_root();
-        is_tenant.then(|| (leases_of_user(&store, name), outcomes_of_user(&store, name)))
+        is_tenant.then(|| (store.leases_of_user(name), store.outcomes_of_user(name)))
     }
 
     /// Puts the numbers into a refusal, if it is about leases or outcomes.
@@ -56,7 +55,7 @@ impl ProposalOps {
                 let store = self.local.handle().ok()?.store()?;
                 let share = match principal {
                     Principal::User { name, .. } if store.access().is_enabled() => {
-                        let Holding { held, limit } = pinned_of_user(&store, name);
+                        let Holding { held, limit } = store.pinned_of_user(name);
                         format!(
                             "user \"{}\" holds {held} bytes of such outcomes, its limit is {limit}, and ",
                             shown_name(name)

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, AccessChange, LOGOUT_LEVEL};
-use kuberaft_core::kv::internal::{BOUND_LEVEL, COMPRESSION_LEVEL, SubmitError, with_bound};
-use kuberaft_core::kv::{Command, Submission, TxnError, TxnResult, Work};
+use kuberaft_core::kv::{
+    BOUND_LEVEL, COMPRESSION_LEVEL, Command, Submission, SubmitError, TxnError, TxnResult, Work, with_bound,
+};
 use kuberaft_runtime::driver::{Refusal, RefusalReason, WriteOutcome};
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::types::Revision;

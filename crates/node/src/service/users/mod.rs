@@ -12,8 +12,7 @@ use bytes::Bytes;
 use kuberaft_core::kv::access::{
     Access, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
 };
-use kuberaft_core::kv::internal::user_named;
-use kuberaft_core::kv::{Keys, View};
+use kuberaft_core::kv::{Keys, View, user_named};
 use kuberaft_types::types::{Consistency, Password, Revision};
 use tokio::time::Instant;
 

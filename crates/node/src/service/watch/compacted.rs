@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::{CompactedHistory, keep_compacted, release_compacted};
+use kuberaft_core::kv::CompactedHistory;
 use kuberaft_runtime::driver::Handle;
 use kuberaft_types::types;
 use tokio::sync::mpsc;
@@ -69,7 +69,7 @@ impl Compactions {
     /// Gives the hub what apply has compacted so far.
     pub(super) fn hand_over(&self, state: &mut State) {
         for (history, hold) in self.inbox().for_watchers.drain(..) {
-            keep_compacted(&mut state.hub, history, self.now());
+            state.hub.keep_compacted(history, self.now());
             state.kept.push_back(hold);
         }
     }
@@ -131,7 +131,7 @@ fn release(watchers: &Watchers, replica: &Handle) {
     let compacted = replica.summary().compact_revision;
     watchers.compactions.hand_over(&mut state);
     let ended = state.kept.iter().rposition(Hold::has_ended).map_or(0, |last| last + 1);
-    let released = release_compacted(&mut state.hub, ended, compacted, watchers.compactions.now());
+    let released = state.hub.release_compacted(ended, compacted, watchers.compactions.now());
     state.kept.drain(..released.len());
     // Deliveries must not wait while the rows are freed.
     drop(state);

@@ -2,7 +2,8 @@
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use crc32c::crc32c;
-use kuberaft_core::raft::{Entry, Payload};
+use kuberaft_core::consensus::entry_bytes;
+use kuberaft_raft::{Entry, Payload};
 use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex, LogTime, Revision, StateDigest, Term};
 
 use super::ArchiveError;
@@ -103,7 +104,7 @@ impl ArchivePage {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let count = |count: usize| u32::try_from(count).expect("a page is far below 4 GiB");
-        let mut out = Vec::with_capacity(self.entries.iter().map(Entry::size_bytes).sum::<usize>() + 256);
+        let mut out = Vec::with_capacity(self.entries.iter().map(entry_bytes).sum::<usize>() + 256);
         out.put_slice(MAGIC);
         out.put_u32_le(FORMAT);
         out.put_u64_le(self.level.0);

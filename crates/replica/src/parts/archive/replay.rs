@@ -6,9 +6,9 @@ use std::path::Path;
 use bytes::Bytes;
 use kuberaft_core::kv::access::AccessChange;
 use kuberaft_core::kv::follow::FollowChange;
-use kuberaft_core::kv::internal::{StateRecord, StateView, WallTime, time_of, with_time};
-use kuberaft_core::kv::{Row, Store, Submission, Work};
-use kuberaft_core::raft::{ApplyInput, Committed, Entry, Payload};
+use kuberaft_core::kv::{Row, StateRecord, Store, Submission, Work};
+use kuberaft_core::wall_time::{WallTime, time_of, with_time};
+use kuberaft_raft::{ApplyInput, Committed, Entry, Payload};
 use kuberaft_types::types::{ClusterId, LogIndex, Revision};
 
 use super::{ArchiveError, ArchivePage, StateStamp};
@@ -209,7 +209,7 @@ impl Replay {
         let next = self.apply.applied().next();
         if cluster_id != self.cluster_id {
             return Err(ArchiveError::Foreign(cluster_id));
-        } else if !kuberaft_core::internal::is_supported(level) {
+        } else if !kuberaft_core::bulletin::is_supported(level) {
             return Err(ArchiveError::Level(level));
         } else if first > next {
             return Err(ArchiveError::Gap(next, first.prev()));

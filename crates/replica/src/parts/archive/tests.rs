@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use kuberaft_core::kv::{Action, Command, Condition, Txn};
-use kuberaft_core::raft::{ApplyInput, Committed, Entry, Payload};
+use kuberaft_raft::{ApplyInput, Committed, Entry, Payload};
 use kuberaft_types::types::{LeaseId, LogTime, NodeId, Revision, Term};
 
 use super::*;

@@ -3,7 +3,6 @@
 use std::iter;
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{StateMachine, stored_bytes};
 use kuberaft_core::kv::{Condition, Store, Txn};
 use kuberaft_types::types::{LogIndex, LogTime, Term};
 
@@ -134,7 +133,7 @@ impl Iterator for Writes {
             records,
             checkpoint,
             installed: false,
-            live_bytes: stored_bytes(&self.store),
+            live_bytes: self.store.stored_bytes(),
             view,
         })
     }

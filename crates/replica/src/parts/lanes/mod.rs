@@ -30,8 +30,8 @@ mod window;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::command_bytes;
-use kuberaft_core::raft::Proposal;
+use kuberaft_core::kv::command_bytes;
+use kuberaft_raft::Proposal;
 use kuberaft_types::types::{Instant, ProposalId, SMALL_REQUEST_BYTES};
 
 use self::demand::Demands;

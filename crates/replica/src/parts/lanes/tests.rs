@@ -1,6 +1,6 @@
 //! Lanes in front of a model of the log: first in, first out, with a fixed delay and a limited rate.
 
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 
 use super::*;
 

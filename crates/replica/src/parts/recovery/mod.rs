@@ -5,13 +5,10 @@ mod survivor;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::{StateRecord, stored_bytes};
-use kuberaft_core::plant::internal::StatePlant;
-use kuberaft_core::plant::{Plant, Planted};
-use kuberaft_core::raft;
-use kuberaft_core::raft::{
-    ApplyInput, Committed, Entry, HardState, IndexedConfigurations, Raft, SettingsError,
-};
+use kuberaft_core::consensus::KV_COMMANDS;
+use kuberaft_core::kv::StateRecord;
+use kuberaft_raft::{ApplyInput, Committed, Entry, HardState, IndexedConfigurations, SettingsError};
+use kuberaft_types::internal::{Plant, Planted, StatePlant};
 use kuberaft_types::types::{FeatureLevel, Instant, LogIndex, LogPosition, NodeId};
 pub use survivor::{Survivor, SurvivorError, survivor};
 
@@ -97,7 +94,7 @@ pub struct RecoveredReplica<F: Files, S: CheckpointStore> {
 /// The disk failed or is damaged, or the settings cannot work.
 pub fn recover<F: Files, S: CheckpointStore>(
     disk: StoredReplica<F, S>,
-    settings: raft::Settings,
+    settings: kuberaft_raft::Settings,
     seed: u64,
     now: Instant,
 ) -> Result<RecoveredReplica<F, S>, RecoveryError> {
@@ -136,7 +133,7 @@ pub fn recover<F: Files, S: CheckpointStore>(
     let applied = apply.applied();
     // What apply has not reached stays on the disk, since there is no bound on it.
     let committed = applied.max(found.commit_index).max(found.before.index);
-    let log = raft::RecoveredState {
+    let log = kuberaft_raft::RecoveredState {
         before: found.before,
         last: found.last,
         // The log may no longer hold the entry that carried it.
@@ -148,9 +145,10 @@ pub fn recover<F: Files, S: CheckpointStore>(
         tail: read_all(&mut wal, committed, found.last.index)?,
     };
     let state = Arc::new(Mutex::new(state));
-    let mut raft = Raft::new(now, node_id, settings, seed, found.hard_state, log)?;
+    let mut raft = KV_COMMANDS.start(now, node_id, settings, seed, found.hard_state, log)?;
     let dropped_through = wal.first_index().prev();
-    let replayed = raft::internal::Input::Replayed { applied: has_state.then_some(applied), dropped_through };
+    let replayed =
+        kuberaft_raft::internal::Input::Replayed { applied: has_state.then_some(applied), dropped_through };
     super::routing::prepare(&mut raft, replayed);
     Ok(RecoveredReplica {
         core: Core::new(raft, applied),
@@ -218,7 +216,7 @@ fn replay<F: Files, S: CheckpointStore>(
             if frees_log {
                 wal.compact(state.checkpoint().applied.index)?;
             }
-            if state.needs_rewrite(stored_bytes(&apply.store()))? {
+            if state.needs_rewrite(apply.store().stored_bytes())? {
                 state.begin_reclaim(apply.checkpoint().applied, &apply.view())?;
                 while state.continue_rewrite()? {}
             }

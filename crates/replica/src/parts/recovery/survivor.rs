@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kuberaft_core::kv::{Submission, View};
-use kuberaft_core::raft::{ApplyInput, Committed, Entry, HardState, Payload, Snapshot};
+use kuberaft_raft::{ApplyInput, Committed, Entry, HardState, Payload, Snapshot};
 use kuberaft_types::types::LogIndex;
 
 use super::{PIECE_BYTES, StoredReplica};

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuberaft_core::consensus::raft_settings;
 use kuberaft_core::kv::{Command, Condition, Txn};
-use kuberaft_core::raft::{
+use kuberaft_raft::{
     Append, AppendEntries, Configuration, Event, HardState, LogInput, Member, Payload, Proposal, Signal,
 };
 use kuberaft_types::types::{ClusterId, IoId, LogTime, ProposalId, Session, Term};
@@ -65,7 +66,7 @@ fn member(root: &Path, last: u64) -> OpenedData {
 fn start(opened: OpenedData) -> Result<RecoveredReplica<OsFiles, SledStore>, RecoveryError> {
     let OpenedData { identity, wal, recovered: found, state, lock: _lock } = opened;
     let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
-    recover(disk, raft::Settings::default(), 1, Instant(0))
+    recover(disk, raft_settings(), 1, Instant(0))
 }
 
 #[test]
@@ -250,7 +251,7 @@ fn a_start_in_a_cluster_of_a_later_feature_level_is_refused() {
         Err(other) => panic!("{other}"),
         Ok(_) => panic!("it started"),
     };
-    let outdated = Outdated { needed: FeatureLevel(99), understood: kuberaft_core::raft::FEATURE_LEVEL };
+    let outdated = Outdated { needed: FeatureLevel(99), understood: kuberaft_core::consensus::FEATURE_LEVEL };
     // The level of a configuration in the log, and of one that only the state covers.
     let root = tempfile::tempdir().unwrap();
     let OpenedData { lock, mut wal, .. } = member(root.path(), 5);

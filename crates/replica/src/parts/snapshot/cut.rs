@@ -4,11 +4,8 @@ use std::fmt;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use kuberaft_core::kv::View;
-#[cfg(any(test, feature = "fuzzing"))]
-use kuberaft_core::kv::internal::StateMachine;
-use kuberaft_core::kv::internal::{ExpandedBytes, StateRecord, StateView, snapshot_bytes_max};
-use kuberaft_core::raft::Snapshot;
+use kuberaft_core::kv::{ExpandedBytes, StateRecord, View};
+use kuberaft_raft::Snapshot;
 use kuberaft_types::types::{NodeId, Session, Term};
 
 use super::{CHUNK_BYTES, Chunk, Header};
@@ -39,7 +36,7 @@ impl Cut {
             revision: self.view.revision(),
             keys: self.view.len() as u64,
             hash: self.view.hash(),
-            bytes_max: snapshot_bytes_max(&self.view),
+            bytes_max: self.view.snapshot_bytes_max(),
         }
     }
 
@@ -88,7 +85,7 @@ fn pack(
         let (number, records) = (number - 1, Bytes::copy_from_slice(records));
         take(Chunk { number, crc: Chunk::checksum(id, number, &records), records, total })
     };
-    for record in kuberaft_core::kv::internal::whole_records(records) {
+    for record in kuberaft_core::kv::whole_records(records) {
         // Without its last chunk, nobody takes it for a whole snapshot.
         let Ok(record) = record.inspect_err(|error| tracing::warn!("aborted a snapshot: {error}")) else {
             return;
@@ -132,9 +129,9 @@ impl Cut {
         let snapshot = Snapshot {
             position,
             time: LogTime(1_000),
-            configuration: std::sync::Arc::new(kuberaft_core::raft::Configuration {
-                voters: [(NodeId(1), kuberaft_core::raft::Member::default())].into(),
-                ..kuberaft_core::raft::Configuration::default()
+            configuration: std::sync::Arc::new(kuberaft_raft::Configuration {
+                voters: [(NodeId(1), kuberaft_raft::Member::default())].into(),
+                ..kuberaft_raft::Configuration::default()
             }),
             configuration_index: LogIndex(1),
         };

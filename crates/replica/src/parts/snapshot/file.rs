@@ -16,9 +16,8 @@ use std::ops::ControlFlow;
 
 use bytes::{BufMut, Bytes};
 use crc32c::crc32c_append;
-use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, StateRecord, StateView};
-use kuberaft_core::kv::{MigratedState, View};
-use kuberaft_core::raft::{Configuration, Snapshot};
+use kuberaft_core::kv::{COMPRESSION_LEVEL, MigratedState, StateRecord, View};
+use kuberaft_raft::{Configuration, Snapshot};
 use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session};
 use serde::{Deserialize, Serialize};
 

@@ -4,9 +4,8 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use crc32c::crc32c;
-use kuberaft_core::kv::internal::{StateMachine, StateRecord, StateView};
-use kuberaft_core::kv::{Command, Condition, IdempotencyKey, Store, Txn};
-use kuberaft_core::raft::Snapshot;
+use kuberaft_core::kv::{Command, Condition, IdempotencyKey, StateRecord, Store, Txn};
+use kuberaft_raft::Snapshot;
 use kuberaft_types::fuzz_input::Input;
 use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Session, Term};
 

@@ -5,8 +5,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{COMPRESSION_LEVEL, StateRecord, is_compressed};
-use kuberaft_core::kv::{IdempotencyKey, LeaseRecord, MigratedState, RecordDigest, Remembered, Row};
+use kuberaft_core::kv::{
+    COMPRESSION_LEVEL, IdempotencyKey, LeaseRecord, MigratedState, RecordDigest, Remembered, Row, StateRecord,
+};
 use kuberaft_types::types::{LeaseId, LogIndex, LogTime, NodeId, Revision, RowRevision};
 
 use super::{CHUNK_BYTES_MAX, Chunk, Header, ReceivedSnapshot, SnapshotRefused};
@@ -96,7 +97,7 @@ impl<G: StagingArea> IncomingSnapshot<G> {
         }
     }
 
-    /// What [`StateMachine::load`](kuberaft_core::kv::internal::StateMachine::load) and the state store take for granted.
+    /// What [`StateMachine::load`](kuberaft_core::kv::StateMachine::load) and the state store take for granted.
     fn check(&mut self, record: &StateRecord) -> Result<(), SnapshotRefused> {
         let checked = match record {
             StateRecord::Row(row) => self.check_row(row),
@@ -161,7 +162,7 @@ impl<G: StagingArea> IncomingSnapshot<G> {
             return Err("an invalid row");
         }
         // The directory only gets the format for it from that level on.
-        if is_compressed(row) && self.header.snapshot.configuration.feature_level < COMPRESSION_LEVEL {
+        if row.is_compressed() && self.header.snapshot.configuration.feature_level < COMPRESSION_LEVEL {
             return Err("a compressed row below the feature level that has them");
         }
         self.last_row = at;

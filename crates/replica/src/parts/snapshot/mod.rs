@@ -23,7 +23,7 @@ mod tests;
 use bytes::Bytes;
 pub use cut::Cut;
 pub use incoming::IncomingSnapshot;
-use kuberaft_core::raft::Snapshot;
+use kuberaft_raft::Snapshot;
 use kuberaft_types::types::{LogPosition, NodeId, Revision, Session, Term};
 pub use receiving::Receiving;
 pub use sending::Sending;

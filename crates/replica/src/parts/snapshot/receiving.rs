@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::{DiskBudget, SnapshotGate, SnapshotIntake};
-use kuberaft_core::raft::Event;
+use kuberaft_core::supervisor::{DiskBudget, SnapshotGate, SnapshotIntake};
+use kuberaft_raft::Event;
 use kuberaft_types::types::{Instant, NodeId, Term};
 
 use super::{Chunk, Header, IncomingSnapshot, ReceivedSnapshot, Shelf, SnapshotRefused};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::kv::Store;
-use kuberaft_core::raft::Snapshot;
+use kuberaft_raft::Snapshot;
 use kuberaft_types::types::{Revision, StagedId};
 
 use crate::storage::StorageError;

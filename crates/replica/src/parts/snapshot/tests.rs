@@ -4,11 +4,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{StateMachine, StateRecord, StateView};
 use kuberaft_core::kv::{
-    Action, Command, Condition, IdempotencyKey, QuotaRecord, RecordDigest, Remembered, Row, Store, Txn,
+    Action, Command, Condition, IdempotencyKey, QuotaRecord, RecordDigest, Remembered, Row, StateRecord,
+    Store, Txn,
 };
-use kuberaft_core::raft::Configuration;
+use kuberaft_raft::Configuration;
 use kuberaft_types::types::{LeaseId, LogIndex, LogPosition, LogTime, RowRevision};
 
 use super::*;

@@ -1,6 +1,6 @@
 //! The dispatcher's side of admission control: writes enter their lanes, and give their room back.
 
-use kuberaft_core::raft::{Proposal, Refusal, RefusalReason, RoleName};
+use kuberaft_raft::{Proposal, Refusal, RefusalReason, RoleName};
 use kuberaft_types::types::Instant;
 
 use super::{ApplyingWrites, Dispatcher, Waiters, WriteStages};

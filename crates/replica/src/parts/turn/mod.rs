@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_core::kv::{Action, Command};
-use kuberaft_core::raft::{
+use kuberaft_raft::{
     AdminRefusal, ApplyInput, Change, Event, HaltReason, LogInput, Message, Observation, Proposal, Refusal,
     RoleName,
 };

@@ -3,10 +3,10 @@
 use std::iter::{empty, from_fn, once, repeat_with};
 use std::sync::Arc;
 
+use kuberaft_core::consensus::{KV_COMMANDS, raft_settings};
 use kuberaft_core::kv::{Command, Condition, Txn};
-use kuberaft_core::raft::{
-    Append, Configuration, Entry, HardState, Member, Payload, Raft, RecoveredState, RefusalReason, Settings,
-    Signal,
+use kuberaft_raft::{
+    Append, Configuration, Entry, HardState, Member, Payload, RecoveredState, RefusalReason, Settings, Signal,
 };
 use kuberaft_types::types::{LogPosition, LogTime, Session, Term};
 
@@ -46,8 +46,8 @@ fn node(voters: u64) -> Dispatcher<Numbers> {
         ..RecoveredState::default()
     };
     let hard_state = HardState { term: Term(1), voted_for: None };
-    let settings = Settings { pre_vote: false, ..Settings::default() };
-    let raft = Raft::new(Instant(0), NodeId(1), settings, 7, hard_state, recovered).unwrap();
+    let settings = Settings { pre_vote: false, ..raft_settings() };
+    let raft = KV_COMMANDS.start(Instant(0), NodeId(1), settings, 7, hard_state, recovered).unwrap();
     Dispatcher::new(Core::new(raft, FIRST.index), 100, CREDITS)
 }
 

@@ -12,8 +12,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kuberaft_core::internal::{Loss, RepairRecord};
-use kuberaft_core::raft::Configuration;
+use kuberaft_core::health::RepairRecord;
+use kuberaft_core::supervisor::Loss;
+use kuberaft_raft::Configuration;
 use kuberaft_types::types::{LogIndex, LogPosition, NodeId};
 use rustix::io::Errno;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use kuberaft_core::kv::access::AccessChange;
 use kuberaft_core::kv::{Action, Command, Submission, Work};
-use kuberaft_core::raft::EntryKind;
+use kuberaft_raft::EntryKind;
 use kuberaft_types::types::Revision;
 
 use super::{DataDir, nearby};

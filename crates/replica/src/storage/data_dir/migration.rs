@@ -13,8 +13,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kuberaft_core::kv::internal::StateView;
-use kuberaft_core::raft::AppendEntries;
+use kuberaft_core::consensus::entry_bytes;
+use kuberaft_raft::AppendEntries;
 use kuberaft_types::types::{IoId, LogIndex};
 
 use super::set_aside::{finish, rename};
@@ -112,7 +112,7 @@ fn write_log(path: &Path, member: LegacyMember, options: Options) -> Result<(), 
     wal.reset(checkpoint.applied, hard_state)?;
     let mut pending_bytes = 0;
     for entry in entries {
-        pending_bytes += entry.size_bytes();
+        pending_bytes += entry_bytes(&entry);
         let (commit_index, entries) = (commit_index.min(entry.index), vec![entry]);
         wal.append(&AppendEntries { io: IoId(0), truncate_from: None, hard_state, commit_index, entries });
         if pending_bytes >= RECORD_BYTES {

@@ -52,7 +52,7 @@ pub(super) use audit::read as read_audit;
 pub use audit::{AuditRecord, Cause};
 pub(in crate::storage) use damaged::place_for_damaged_state;
 pub use foreign::refuse_foreign;
-use kuberaft_core::raft::{AppendEntries, Configuration};
+use kuberaft_raft::{AppendEntries, Configuration};
 use kuberaft_types::types::{ClusterId, NodeId};
 pub use place::Place;
 pub use remade::{NewData, Remake, claim_empty, is_empty};

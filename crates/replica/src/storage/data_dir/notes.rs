@@ -3,7 +3,8 @@
 
 use std::path::Path;
 
-use kuberaft_core::internal::{Notes, RepairRecord};
+use kuberaft_core::bulletin::Notes;
+use kuberaft_core::health::RepairRecord;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -14,7 +14,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kuberaft_core::raft::AppendEntries;
+use kuberaft_raft::AppendEntries;
 use kuberaft_types::types::{ClusterId, NodeId};
 
 use super::super::descriptors::wait_for;

@@ -1,9 +1,8 @@
 //! The content of a backup of format 1, and the digest that proves it.
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{StateRecord, StateView, add_migrated};
-use kuberaft_core::kv::{MigratedState, OpResult, Remembered, Store, View, legacy_digest};
-use kuberaft_core::raft::Snapshot;
+use kuberaft_core::kv::{MigratedState, OpResult, Remembered, StateRecord, Store, View, legacy_digest};
+use kuberaft_raft::Snapshot;
 use kuberaft_types::types::Revision;
 
 use super::records::decode_chunk;
@@ -27,7 +26,7 @@ impl LegacyBackup {
 
     /// Adds the records of the next chunk.
     pub(crate) fn add(&mut self, chunk: Bytes) -> Result<(), &'static str> {
-        decode_chunk(chunk)?.into_iter().try_for_each(|record| add_migrated(&mut self.0, record))
+        decode_chunk(chunk)?.into_iter().try_for_each(|record| self.0.add_record(record))
     }
 
     /// Returns the converted state, and the digest that the old release had for it.

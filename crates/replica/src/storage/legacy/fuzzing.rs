@@ -2,9 +2,8 @@
 
 use bytes::{BufMut, Bytes};
 use crc32c::crc32c;
-use kuberaft_core::kv::internal::{StateMachine, StateView, add_migrated};
 use kuberaft_core::kv::{Command, MigratedState, Store};
-use kuberaft_core::raft::Snapshot;
+use kuberaft_raft::Snapshot;
 use kuberaft_types::fuzz_input::Input;
 use kuberaft_types::types::{LogIndex, LogPosition, LogTime, Revision, Term};
 
@@ -39,7 +38,7 @@ pub fn legacy(data: &[u8]) {
 fn from_checkpoint(mut records: Bytes, revision: Revision) -> Result<Store, &'static str> {
     let mut state = MigratedState::new(revision, LogIndex(COVERED), LogTime(COVERED));
     while !records.is_empty() {
-        add_migrated(&mut state, decode_stored(&mut records)?)?;
+        state.add_record(decode_stored(&mut records)?)?;
     }
     state.finish()
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 use bytes::Bytes;
 use crc32c::crc32c;
 use kuberaft_core::kv::{Command, Condition, IdempotencyKey, Txn};
-use kuberaft_core::raft::{EntryKind, HardState, Payload};
+use kuberaft_raft::{EntryKind, HardState, Payload};
 use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
 
 use super::at_migrated_level;

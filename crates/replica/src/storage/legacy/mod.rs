@@ -16,9 +16,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(crate) use backup::{BACKUP_FORMAT, LegacyBackup};
-use kuberaft_core::kv::internal::add_migrated;
 use kuberaft_core::kv::{MigratedState, Store};
-use kuberaft_core::raft::{Configuration, Entry, HardState, Payload};
+use kuberaft_raft::{Configuration, Entry, HardState, Payload};
 use kuberaft_types::types::LogIndex;
 pub(super) use log::{inspect_log, is_legacy_log};
 pub(super) use records::decode_stored;
@@ -86,7 +85,7 @@ fn read_store(state: &SledStore, data: &Path) -> Result<Store, StorageError> {
     let mut migrated = MigratedState::new(revision, applied.index, time);
     let mut added = Ok(());
     state.restore_with(decode_stored, &mut |record| {
-        added = added.and_then(|()| add_migrated(&mut migrated, record));
+        added = added.and_then(|()| migrated.add_record(record));
     })?;
     added.and_then(|()| migrated.finish()).map_err(|what| StorageError::damaged(data, what))
 }

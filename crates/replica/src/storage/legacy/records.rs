@@ -10,8 +10,7 @@
 //! The value of a row that deletes has length 2^32 - 1.
 
 use bytes::{Buf, Bytes};
-use kuberaft_core::kv::internal::StateRecord;
-use kuberaft_core::kv::{OpResult, Remembered, Row, TxnResult};
+use kuberaft_core::kv::{OpResult, Remembered, Row, StateRecord, TxnResult};
 use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 pub(super) const CUT_SHORT: &str = "cut short";

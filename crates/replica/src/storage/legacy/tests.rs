@@ -1,9 +1,10 @@
 //! Members that migrate at different entries reach the same state. `tests/integration/process/released.rs` has real data.
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{StateMachine, StateRecord, StateView, add_migrated};
-use kuberaft_core::kv::{Command, Condition, IdempotencyKey, MigratedState, Store, Txn, TxnError};
-use kuberaft_core::random::Random;
+use kuberaft_core::kv::{
+    Command, Condition, IdempotencyKey, MigratedState, StateRecord, Store, Txn, TxnError,
+};
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{LogIndex, LogTime, Revision};
 
 use super::log::decode_command;
@@ -34,7 +35,7 @@ fn migrate(records: impl Iterator<Item = StateRecord>, revision: Revision, index
             record => matches!(record, StateRecord::Outcome(_)),
         };
         if is_old {
-            add_migrated(&mut state, record).unwrap();
+            state.add_record(record).unwrap();
         }
     }
     state.finish().unwrap()

@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
-use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::kv::StateRecord;
 use kuberaft_types::types::{LogIndex, Revision, RowRevision};
 
 use super::Contents;

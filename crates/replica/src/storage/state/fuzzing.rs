@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
-use kuberaft_core::kv::internal::StateRecord;
-use kuberaft_core::kv::{LeaseRecord, OpResult, QuotaRecord, RangeResult, Remembered, Row, TxnResult};
+use kuberaft_core::kv::{
+    LeaseRecord, OpResult, QuotaRecord, RangeResult, Remembered, Row, StateRecord, TxnResult,
+};
 use kuberaft_types::fuzz_input::Input;
 use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 

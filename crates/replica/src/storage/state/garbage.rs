@@ -4,8 +4,7 @@
 //! records finds out, which takes time in proportion to their number. Between surveys, the last result serves as an estimate. An
 //! error on one side makes the other side look dead, so it leads to the next survey.
 
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::{StateRecord, StoredBytes, is_compressed, stored_len};
+use kuberaft_core::kv::{Row, StateRecord, StoredBytes};
 use kuberaft_types::types::RowRevision;
 
 use super::LiveState;
@@ -119,10 +118,10 @@ impl Survey {
     #[must_use]
     pub fn bytes(&self, large: &[&Row]) -> StateBytes {
         let values: usize = large.iter().map(|row| row.value_len()).sum();
-        let StoredBytes(stored) = large.iter().map(|row| stored_len(row)).sum();
+        let StoredBytes(stored) = large.iter().map(|row| row.stored_len()).sum();
         let rows = self.rows.iter().map(|row| StateRecord::Row(row.clone()).size_bytes());
         let records: usize = rows.chain(self.others.iter().map(|(_, record)| record.size_bytes())).sum();
-        let compressed = large.iter().filter(|row| is_compressed(row)).count();
+        let compressed = large.iter().filter(|row| row.is_compressed()).count();
         let stubs = large.len() * (RowStub::HEAD_BYTES + size_of::<u64>()) + compressed * size_of::<u32>();
         StateBytes { values: stored, blocks: (records - values + stubs) as u64 }
     }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use kuberaft_core::kv::internal::{StateRecord, stored_len};
+use kuberaft_core::kv::StateRecord;
 use kuberaft_types::internal::Backoff;
 
 use super::blocks::{Block, BlockReader, DecodeRecord, Last, first_key};
@@ -162,7 +162,7 @@ impl Generation {
         match large_row(record).filter(|_| self.values.layout != ValueLayout::Inline) {
             Some(row) => {
                 let in_file = if self.values.layout >= ValueLayout::Files {
-                    usize::try_from(stored_len(row).0).unwrap_or(usize::MAX)
+                    usize::try_from(row.stored_len().0).unwrap_or(usize::MAX)
                 } else {
                     row.value_len()
                 };

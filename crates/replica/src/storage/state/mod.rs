@@ -78,7 +78,7 @@ pub fn value_file_bytes(reserve_bytes: u64) -> u64 {
     if reserve_bytes == 0 { bytes } else { (reserve_bytes / 3).clamp(BYTES_MIN, bytes) }
 }
 
-use kuberaft_core::raft::Configuration;
+use kuberaft_raft::Configuration;
 use kuberaft_types::types::{LogIndex, LogPosition, LogTime, Revision};
 
 use self::large_values::RecordedValues;

@@ -2,7 +2,7 @@
 //!
 //! In format 7, the new generation takes over the value files, so only stubs and small rows are copied.
 
-use kuberaft_core::kv::internal::StateRecord;
+use kuberaft_core::kv::StateRecord;
 
 use super::generation::Generation;
 use super::large_values::ValueLayout;

@@ -9,10 +9,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kuberaft_core::kv::Store;
-use kuberaft_core::kv::internal::{
-    LARGE_VALUE_BYTES, StateMachine, StateRecord, ValueCache, ValueError, ValueFault, ValueHome, ValueSource,
-    stored_value,
+use kuberaft_core::kv::{
+    LARGE_VALUE_BYTES, StateRecord, Store, ValueCache, ValueError, ValueFault, ValueHome, ValueSource,
 };
 use kuberaft_types::types::Revision;
 
@@ -102,7 +100,7 @@ impl Scratch {
                 ))
             }
         };
-        let stored = stored_value(&whole);
+        let stored = whole.stored_value();
         source.file.write_all_at(stored, self.end)?;
         let start = self.end;
         self.end += stored.len() as u64;

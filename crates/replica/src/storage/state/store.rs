@@ -1,7 +1,6 @@
 //! What a replica needs of the place where its checkpoints go.
 
-use kuberaft_core::kv::View;
-use kuberaft_core::kv::internal::{StateRecord, StateView, StoredBytes, ValueCache};
+use kuberaft_core::kv::{StateRecord, StoredBytes, ValueCache, View};
 use kuberaft_types::types::LogPosition;
 
 use super::blocks::Last;

@@ -15,8 +15,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut, Bytes};
 use crc32c::crc32c;
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::{StateRecord, stored_len, with_stored_value};
+use kuberaft_core::kv::{Row, StateRecord};
 
 use super::database::reserve;
 use crate::storage::StorageError;
@@ -25,7 +24,7 @@ use crate::storage::files::{File, Files, OsFiles};
 /// The file's name in its generation.
 pub(super) const VALUES: &str = "values";
 /// Values of at least this size go to the file. Readers do not depend on it.
-pub(super) const VALUE_BYTES_MIN: usize = kuberaft_core::kv::internal::LARGE_VALUE_BYTES;
+pub(super) const VALUE_BYTES_MIN: usize = kuberaft_core::kv::LARGE_VALUE_BYTES;
 /// The first bytes of stubs, which no record has.
 pub(super) const COMPRESSED_STUB: u8 = 0xfc;
 pub(super) const DIGEST_STUB: u8 = 0xfd;
@@ -84,7 +83,7 @@ impl RowStub {
             offset: None,
             length,
             crc: row.value_crc(),
-            stored_length: u32::try_from(stored_len(row).0).unwrap_or(length),
+            stored_length: u32::try_from(row.stored_len().0).unwrap_or(length),
             digest: Some(row.digest()),
         }
     }
@@ -101,7 +100,7 @@ impl RowStub {
 
     /// Returns the row whose value is `stored` in the file `path`, if the checksum agrees.
     pub(super) fn whole(&self, stored: &[u8], path: &Path) -> Result<StateRecord, StorageError> {
-        let row = with_stored_value(self.row(), stored, self.length as usize);
+        let row = self.row().with_stored_value(stored, self.length as usize);
         row.filter(|row| crc32c(row.value()) == self.crc).map(StateRecord::Row).ok_or_else(|| {
             let what = format!("a bad checksum in the value of revision {}", self.row().revision());
             StorageError::damaged(path, what)

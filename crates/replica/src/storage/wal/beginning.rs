@@ -23,7 +23,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kuberaft_core::raft::HardState;
+use kuberaft_raft::HardState;
 use kuberaft_types::types::{LogIndex, LogPosition};
 
 use super::positions::Positions;

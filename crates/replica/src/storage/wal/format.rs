@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use crc32c::crc32c_append;
-use kuberaft_core::raft::{Entry, HardState, Payload};
+use kuberaft_raft::{Entry, HardState, Payload};
 use kuberaft_types::types::{ClusterId, GroupId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::Owner;
@@ -338,7 +338,7 @@ pub(super) struct EntryView<'a> {
 
 impl EntryView<'_> {
     /// The entry, with memory of its own.
-    pub(super) fn to_entry(&self) -> Result<Entry, kuberaft_core::raft::PayloadError> {
+    pub(super) fn to_entry(&self) -> Result<Entry, kuberaft_raft::PayloadError> {
         let payload = Payload::from_parts(self.kind, Bytes::copy_from_slice(self.data))?;
         let LogPosition { index, term } = self.position;
         Ok(Entry { term, index, time: self.time, payload })

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use kuberaft_core::raft::{AppendEntries, Entry, HardState, Payload};
+use kuberaft_raft::{AppendEntries, Entry, HardState, Payload};
 use kuberaft_types::fuzz_input::Input;
 use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use kuberaft_core::raft::{Entry, HardState};
+use kuberaft_raft::{Entry, HardState};
 use kuberaft_types::types::{LogIndex, LogPosition};
 
 use super::format::{DecodeHeader, SegmentHeader, WalRecord};
@@ -51,7 +51,7 @@ pub struct LogRecord {
 pub struct StoredEntry {
     /// Index and term.
     pub position: LogPosition,
-    /// The payload's kind: see [`kuberaft_core::raft::EntryKind`].
+    /// The payload's kind: see [`kuberaft_raft::EntryKind`].
     pub kind: u8,
     /// The payload's content.
     pub data: Bytes,

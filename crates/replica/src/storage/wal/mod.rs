@@ -58,7 +58,7 @@ pub use beginning::SegmentRemoval;
 pub(super) use format::{HeaderError, SegmentHeader};
 pub use inspect::{Inspected, LogRecord, StoredEntry, inspect};
 pub(super) use inspect::{inspect_with, read_entries};
-use kuberaft_core::raft::{AppendEntries, Entry, HardState, IndexedConfigurations};
+use kuberaft_raft::{AppendEntries, Entry, HardState, IndexedConfigurations};
 use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId};
 pub use rules::Rules;
 pub use scrub::{DamagedSegment, Pacer, Scrub};

@@ -1,6 +1,7 @@
 //! Reading entries back while the log runs: for followers that lag, and for the start.
 
-use kuberaft_core::raft::Entry;
+use kuberaft_core::consensus::entry_bytes;
+use kuberaft_raft::Entry;
 use kuberaft_types::types::LogIndex;
 
 use super::Wal;
@@ -12,7 +13,7 @@ use crate::storage::{Damage, StorageError};
 
 impl<F: Files> Wal<F> {
     /// Reads flushed entries from `from` to `through`, fewer if `bytes_max` is reached (by
-    /// [`Entry::size_bytes`]; one is always given) or the log ends before. Checksums are verified again.
+    /// [`entry_bytes`]; one is always given) or the log ends before. Checksums are verified again.
     ///
     /// # Errors
     /// [`StorageError::Damaged`], [`StorageError::Disk`], [`StorageError::BeforeLog`],
@@ -43,10 +44,10 @@ impl<F: Files> Wal<F> {
                     continue;
                 }
                 let entry = view.to_entry().map_err(|error| self.damage(place, error.to_string()))?;
-                if !entries.is_empty() && bytes + entry.size_bytes() > bytes_max {
+                if !entries.is_empty() && bytes + entry_bytes(&entry) > bytes_max {
                     return Ok(entries);
                 }
-                bytes += entry.size_bytes();
+                bytes += entry_bytes(&entry);
                 next = next.next();
                 entries.push(entry);
             }

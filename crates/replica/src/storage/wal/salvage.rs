@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kuberaft_core::raft::{Entry, HardState};
+use kuberaft_raft::{Entry, HardState};
 use kuberaft_types::types::{LogIndex, LogTime, Term};
 
 use super::format::{

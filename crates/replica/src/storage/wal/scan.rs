@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kuberaft_core::raft::{Configuration, EntryKind, HardState, IndexedConfigurations};
+use kuberaft_raft::{Configuration, EntryKind, HardState, IndexedConfigurations};
 use kuberaft_types::types::{LogIndex, LogTime};
 
 use super::format::{

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
 
-use kuberaft_core::raft::HardState;
+use kuberaft_raft::HardState;
 use kuberaft_types::types::{LogIndex, LogPosition};
 
 use super::format::{HEADER_BLOCK_BYTES, SegmentHeader};

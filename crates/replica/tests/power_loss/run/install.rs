@@ -1,7 +1,7 @@
 //! Snapshots that a node takes over, as its log thread does it, and those that it discards.
 
-use kuberaft_core::kv::internal::{StateRecord, StateView};
-use kuberaft_core::raft::{Entry, HardState, LogInput, Snapshot};
+use kuberaft_core::kv::StateRecord;
+use kuberaft_raft::{Entry, HardState, LogInput, Snapshot};
 use kuberaft_replica::parts::LogOutput;
 use kuberaft_replica::parts::snapshot::ReceivedSnapshot;
 use kuberaft_replica::storage::Checkpoint;

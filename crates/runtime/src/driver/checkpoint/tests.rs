@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crossbeam_channel::unbounded;
-use kuberaft_core::kv::internal::{StateMachine, StateRecord, stored_bytes};
-use kuberaft_core::kv::{Condition, Row, Store, Txn};
+use kuberaft_core::kv::{Condition, Row, StateRecord, Store, Txn};
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir};
@@ -26,7 +25,7 @@ fn change(store: &mut Store) -> BatchChanges {
     store.execute_command(index, LogTime(0), put.into(), &mut records).unwrap();
     let applied = LogPosition { index, term: Term(1) };
     let checkpoint = Checkpoint { applied, revision: store.revision(), ..Checkpoint::default() };
-    BatchChanges { records, checkpoint, installed: false, live_bytes: stored_bytes(store), view: None }
+    BatchChanges { records, checkpoint, installed: false, live_bytes: store.stored_bytes(), view: None }
 }
 
 /// The change with a value of so many bytes.

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv;
-use kuberaft_core::kv::internal::{SubmitResult, ValueCache};
+use kuberaft_core::kv::{SubmitResult, ValueCache};
 use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
 use kuberaft_types::types::{LogIndex, Revision};
 use tokio::sync::oneshot;
@@ -109,10 +109,7 @@ impl Handle {
     }
 
     /// Has apply call `take` with the history that an entry has compacted. It must not block.
-    pub fn on_compacted_history(
-        &self,
-        take: impl Fn(kv::internal::CompactedHistory) + Send + Sync + 'static,
-    ) {
+    pub fn on_compacted_history(&self, take: impl Fn(kv::CompactedHistory) + Send + Sync + 'static) {
         self.store.on_compacted_history(Box::new(take));
     }
 

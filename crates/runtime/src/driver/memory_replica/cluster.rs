@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crossbeam_channel::Receiver;
-use kuberaft_core::kv::internal::bound_of;
-use kuberaft_core::kv::{Action, Command, Op, OpResult, Submission, Txn, TxnResult, View, Work};
-use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_core::consensus::FEATURE_LEVEL;
+use kuberaft_core::kv::{Action, Command, Op, OpResult, Submission, Txn, TxnResult, View, Work, bound_of};
 use kuberaft_types::types::{IdempotencyKey, LogIndex, LogTime, NodeId, Term};
 use tokio::sync::oneshot;
 

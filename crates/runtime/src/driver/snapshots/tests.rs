@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use crossbeam_channel::bounded;
-use kuberaft_core::raft::Event;
+use kuberaft_raft::Event;
 use kuberaft_replica::storage::DataDir;
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::wal::Options;

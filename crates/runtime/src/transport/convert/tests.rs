@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_core::raft::{Configuration, Member};
+use kuberaft_raft::{Configuration, Member};
 use kuberaft_types::types::{FeatureLevel, LogTime, NodeId};
 use prost::Message as _;
 

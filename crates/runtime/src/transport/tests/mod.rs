@@ -17,7 +17,7 @@ use kuberaft_core::membership::{
     AdminFuture, AdminRequest, Administrator, Bootstrap, BootstrapRecord, Entrance, Formed, InitialCluster,
     InitialMember, Intent, JoinPolicy, Local, RemovedBy, Standing,
 };
-use kuberaft_core::raft::{Append, Configuration, Entry, Member, Message, Payload, Signal};
+use kuberaft_raft::{Append, Configuration, Entry, Member, Message, Payload, Signal};
 use kuberaft_replica::parts::snapshot::{Receive, SnapshotOutcome};
 use kuberaft_types::types::{
     ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, Term,

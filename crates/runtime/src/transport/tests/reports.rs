@@ -1,7 +1,7 @@
 //! What members say of themselves to one that shows the cluster.
 
 use futures_util::stream::{self, BoxStream, StreamExt};
-use kuberaft_core::membership::internal::SilenceCause;
+use kuberaft_core::membership::SilenceCause;
 
 use super::*;
 

@@ -433,7 +433,7 @@ async fn a_headless_service_that_is_deleted_is_reported() {
 
 #[tokio::test]
 async fn a_pod_that_is_denied_after_it_has_seen_its_stateful_set_go_may_exit() {
-    use kuberaft_core::internal::PodFate;
+    use kuberaft_core::supervisor::PodFate;
     let (server, cluster) = (server(3).await, Fake::leading(3, &[]));
     cluster.follow();
     let kube = kube(&server);

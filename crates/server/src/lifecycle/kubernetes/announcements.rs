@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_core::internal::FindingCode;
+use kuberaft_core::health::FindingCode;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_runtime::driver::{Configuration, Handle, NextEvent, Observation, ReplicaStatus, RoleName};
 use kuberaft_types::internal::Finding;

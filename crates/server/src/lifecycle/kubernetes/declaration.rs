@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kuberaft_client::client::wire::{AccessDeclaration, UserDeclaration};
-use kuberaft_core::internal::FindingCode;
+use kuberaft_core::health::FindingCode;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, Access, ROOT, ROTATION_LEVEL};
-use kuberaft_core::kv::internal::user_named;
+use kuberaft_core::kv::user_named;
 use kuberaft_node::api::http::desired_access;
 use kuberaft_node::service::{DesiredAccess, Service};
 use kuberaft_runtime::driver::{Handle, RoleName};

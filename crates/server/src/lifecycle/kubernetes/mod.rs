@@ -15,12 +15,12 @@ pub(super) use announcements::announce_finding;
 use announcements::{follow, waits};
 use declaration::Declarer;
 pub(super) use held_secrets::HeldSecrets;
-use kuberaft_core::internal::{PodFate, surplus_pods};
 use kuberaft_core::membership::latch::{Latch, Wake};
 use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminReason, InitialCluster, InitialMember, JoinOrigin, Permission, PodCheck,
     Workload, latch,
 };
+use kuberaft_core::supervisor::{PodFate, surplus_pods};
 use kuberaft_node::service::OpenTo;
 use kuberaft_replica::storage::Place;
 use kuberaft_runtime::driver::{Handle, NewMember};

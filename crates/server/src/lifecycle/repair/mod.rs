@@ -8,9 +8,8 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::internal::{
-    Diagnosis, DiskFault, EarlierStarts, Loss, RepairKind, RepairPlan, RepairRecord,
-};
+use kuberaft_core::health::{RepairKind, RepairRecord};
+use kuberaft_core::supervisor::{Diagnosis, DiskFault, EarlierStarts, Loss, RepairPlan};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::data_dir::{
     DamageSigns, Examination, examine, is_read_error, is_state_error, record_repairs, recorded_repairs,

@@ -4,9 +4,8 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kuberaft_core::internal::{
-    RepairAction, RepairCase, RepairGuard, RepairKind, RepairRecord, Treatment, TreatmentStep,
-};
+use kuberaft_core::health::{RepairKind, RepairRecord};
+use kuberaft_core::supervisor::{RepairAction, RepairCase, RepairGuard, Treatment, TreatmentStep};
 use kuberaft_replica::storage::data_dir::DamagedData;
 use kuberaft_replica::storage::space::free_bytes;
 use kuberaft_runtime::driver;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_core::internal::{DiskBudget, Errand, News, RoomMeasure};
+use kuberaft_core::supervisor::{DiskBudget, Errand, News, RoomMeasure};
 use kuberaft_node::service::Service;
 use kuberaft_replica::storage::data_dir::{record_notes, record_repairs, state_bytes, works_again};
 use kuberaft_replica::storage::files::OsFiles;

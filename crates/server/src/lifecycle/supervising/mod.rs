@@ -8,10 +8,10 @@ mod place;
 use std::path::Path;
 use std::sync::Arc;
 
-use kuberaft_core::internal::{
+use kuberaft_core::kv::ValuePeers;
+use kuberaft_core::supervisor::{
     Action, Ending, Errand, Halt, Measurements, News, Supervisor, SupervisorStart,
 };
-use kuberaft_core::kv::internal::ValuePeers;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::data_dir::{is_state_error, recorded_notes, recorded_repairs};
 use kuberaft_runtime::driver;

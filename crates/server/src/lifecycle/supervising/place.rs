@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kuberaft_core::internal::Halt;
-use kuberaft_core::membership::Local;
-use kuberaft_core::membership::internal::{Testimony, on_list, worth_asking};
+use kuberaft_core::membership::{Local, Testimony, on_list, worth_asking};
+use kuberaft_core::supervisor::Halt;
 use kuberaft_node::service::Service;
 use kuberaft_runtime::driver::{Handle, ReplicaFailure};
 use kuberaft_runtime::transport::{

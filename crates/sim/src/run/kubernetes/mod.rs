@@ -12,9 +12,7 @@ mod tests;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use kuberaft_core::plant::Planted;
-use kuberaft_core::plant::internal::StatePlant;
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::{Planted, Random, StatePlant};
 use kuberaft_types::types::Instant;
 
 use self::operator::{Operation, Operator};

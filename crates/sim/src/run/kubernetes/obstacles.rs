@@ -1,7 +1,7 @@
 //! What really keeps a release from its wishes until a person acts, what an Event must say about it, and what the person then does.
 
 use kuberaft_core::membership::Standing;
-use kuberaft_core::raft::Configuration;
+use kuberaft_raft::Configuration;
 
 use super::ReleaseRun;
 use super::operator::Operation;

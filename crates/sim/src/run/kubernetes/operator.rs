@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::RolloutRepair;
-use kuberaft_core::random::Random;
+use kuberaft_core::supervisor::RolloutRepair;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::Instant;
 
 use super::ReleaseRun;
@@ -312,7 +312,7 @@ impl ReleaseRun<'_> {
                 && !self.is_doomed(node)
                 && !is_lost(node)
         };
-        let is_safe = |configuration: &kuberaft_core::raft::Configuration, below: usize| {
+        let is_safe = |configuration: &kuberaft_raft::Configuration, below: usize| {
             // A learner counts once it is promoted, and a member that is replaced is missing for a while.
             let members = configuration.members().into_keys().filter(|id| Cluster::index_of(*id) < below);
             // So does a pod that is about to join.

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kuberaft_core::internal::Stage;
+use kuberaft_core::health::Stage;
 use kuberaft_core::kv::{Action, Compare, CompareTarget, Keys, Relation, Txn};
-use kuberaft_core::raft::internal::ReserveLeft;
-use kuberaft_core::raft::{Change, NewMember};
+use kuberaft_raft::internal::ReserveLeft;
+use kuberaft_raft::{Change, NewMember};
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_types::types::{Condition, Instant, LeaseId, NodeId, RequestId};
 

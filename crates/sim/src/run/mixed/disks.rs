@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_core::kv::Txn;
-use kuberaft_core::raft::internal::{ReserveLeft, before_log};
+use kuberaft_raft::internal::{ReserveLeft, before_log};
 use kuberaft_types::types::{Condition, Instant, Term};
 
 use super::MixedPhase;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kuberaft_core::raft::internal::ReserveLeft;
-use kuberaft_core::random::Random;
+use kuberaft_raft::internal::ReserveLeft;
+use kuberaft_types::internal::Random;
 
 use super::conditions::{Blow, Trouble};
 use crate::health::Illness;

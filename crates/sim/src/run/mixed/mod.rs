@@ -15,8 +15,7 @@ mod versions;
 use std::time::Duration;
 
 use kuberaft_core::kv::Txn;
-use kuberaft_core::plant::internal::StatePlant;
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::{Random, StatePlant};
 use kuberaft_types::types::{Condition, Instant, LogIndex};
 
 use self::conditions::{Blow, MemberTruth};

@@ -17,8 +17,8 @@
 
 use std::time::Duration;
 
-use kuberaft_core::internal::{PROBE_INTERVAL, Survey};
-use kuberaft_core::raft::internal::{ReserveLeft, before_log};
+use kuberaft_core::supervisor::{PROBE_INTERVAL, Survey};
+use kuberaft_raft::internal::{ReserveLeft, before_log};
 use kuberaft_types::types::Instant;
 
 use super::MixedPhase;

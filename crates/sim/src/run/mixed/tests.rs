@@ -1,6 +1,6 @@
 //! Seeds of the mixed phase, the cases that it was made for, and the old rules that it must find.
 
-use kuberaft_core::raft::internal::ReserveLeft;
+use kuberaft_raft::internal::ReserveLeft;
 
 use super::conditions::Trouble;
 use super::*;

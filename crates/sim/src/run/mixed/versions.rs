@@ -1,7 +1,7 @@
 //! Members that are upgraded and rolled back, and the rollback window of `docs/compatibility.md`.
 
-use kuberaft_core::internal::TEST_LEVEL;
-use kuberaft_core::raft::FEATURE_LEVEL;
+use kuberaft_core::bulletin::TEST_LEVEL;
+use kuberaft_core::consensus::FEATURE_LEVEL;
 
 use super::MixedPhase;
 use crate::invariants::CheckResult;

@@ -1,6 +1,6 @@
 //! The fields of a message, by their names in figure 2 of the Raft paper.
 
-use kuberaft_core::raft::{Append, Message, Promise, Signal};
+use kuberaft_raft::{Append, Message, Promise, Signal};
 
 use crate::scenario::words;
 

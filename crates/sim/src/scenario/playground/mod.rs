@@ -13,8 +13,8 @@ mod tests;
 use std::ops::Range;
 
 use fields::fields_of;
-use kuberaft_core::plant::Planted;
-use kuberaft_core::raft::RoleName;
+use kuberaft_raft::RoleName;
+use kuberaft_types::internal::Planted;
 use kuberaft_types::types::Instant;
 use recording::{EventWeight, MessageFlight, NodeTracks, Recording, ShownElection, ShownNode, ToldEvent};
 pub use script::PlaygroundScript;

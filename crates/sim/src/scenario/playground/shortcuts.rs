@@ -1,6 +1,6 @@
 //! Actions on the whole cluster, which would take the learner many clicks: a split vote, a partition, and healing.
 
-use kuberaft_core::raft::RoleName;
+use kuberaft_raft::RoleName;
 use kuberaft_types::types::Term;
 
 use super::Playground;

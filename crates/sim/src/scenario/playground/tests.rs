@@ -1,6 +1,6 @@
 //! Runs of the playground: random ones, replays, and the limits.
 
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 
 use super::script::ACTIONS_MAX;
 use super::*;

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use kuberaft_core::kv::internal::ClockPeriod;
-use kuberaft_core::raft::Configuration;
+use kuberaft_core::wall_time::ClockPeriod;
+use kuberaft_raft::Configuration;
 use kuberaft_replica::parts::snapshot::file::About;
 use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
 

@@ -1,7 +1,7 @@
 //! The work of a change or a check does not grow with the users, roles and tenants that it does not concern.
 
 use super::*;
-use crate::kv::internal::{DELTA_LEVEL, lost_rights, tenants_near_quota};
+use crate::kv::{DELTA_LEVEL, lost_rights};
 
 fn readable(prefix: &str) -> Permission {
     Permission { rights: Rights::Read, keys: Keys::prefix(prefix.as_bytes()) }
@@ -26,10 +26,7 @@ fn a_new_role_is_stored_by_itself_once_the_level_allows_it() {
 }
 
 #[test]
-#[cfg_attr(clippy, expect(deprecated))]
-fn stored_changes_lead_to_the_state_and_the_released_records_of_the_level_before() {
-    use crate::kv::internal::{released_changes, whole_access};
-
+fn stored_changes_lead_to_the_state_of_the_level_before() {
     let [whole, deltas] = [FeatureLevel(9), DELTA_LEVEL].map(|level| {
         let mut guarded = with_users(100, level);
         guarded.by("a", put("a/1", "before")).unwrap();
@@ -46,21 +43,15 @@ fn stored_changes_lead_to_the_state_and_the_released_records_of_the_level_before
         guarded.by("a", put("a/2", "after")).unwrap();
         guarded
     });
-    let (mut bytes, mut restarted, mut access) =
-        (Vec::new(), Store::at(whole.store.revision()), Access::default());
+    let mut bytes = Vec::new();
     deltas.written.iter().for_each(|record| record.encode(&mut bytes));
-    for (record, expected) in StateRecord::decode_all(bytes.into()).unwrap().into_iter().zip(&whole.written) {
-        assert_eq!(whole_access(&mut access, record.clone()), *expected);
+    let mut restarted = Store::at(whole.store.revision());
+    for record in StateRecord::decode_all(bytes.into()).unwrap() {
         restarted.load(record);
     }
     assert_eq!((restarted.hash(), restarted.size_bytes()), (whole.store.hash(), whole.store.size_bytes()));
     assert!(restarted.state_records().eq(whole.store.state_records()));
     assert!(restarted.tenant_usage().eq(whole.store.tenant_usage()));
-    let mut from_released = Store::at(whole.store.revision());
-    for record in released_changes(&deltas.store, &deltas.written) {
-        from_released.restore(record);
-    }
-    assert_eq!(from_released.hash(), whole.store.hash());
 }
 
 #[test]
@@ -111,12 +102,12 @@ fn tenants_near_their_quotas_are_counted_as_keys_and_limits_change() {
     guarded.change(Change::SetQuota("b".into(), quota("b/", None, Some(1)))).unwrap();
     for key in ["a/1", "b/1"] {
         guarded.by(ROOT, put(key, "123456")).unwrap();
-        near.push(tenants_near_quota(&guarded.store));
+        near.push(guarded.store.tenants_near_quota());
     }
     for bytes in [11, 10] {
         guarded.change(Change::SetQuota("a".into(), quota("a/", Some(bytes), None))).unwrap();
-        near.push(tenants_near_quota(&guarded.store));
+        near.push(guarded.store.tenants_near_quota());
     }
     guarded.by(ROOT, of_ops([Op::Delete(Keys::prefix(b"b/"))])).unwrap();
-    assert_eq!((near, tenants_near_quota(&guarded.store)), (vec![0, 1, 1, 2], 1));
+    assert_eq!((near, guarded.store.tenants_near_quota()), (vec![0, 1, 1, 2], 1));
 }

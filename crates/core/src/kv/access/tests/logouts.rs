@@ -1,7 +1,7 @@
 //! A logout ends one login, and nothing brings it back while a token of it may be valid.
 
 use super::*;
-use crate::kv::internal::lost_rights;
+use crate::kv::lost_rights;
 
 impl Guarded {
     fn with_logins() -> Self {
@@ -72,7 +72,7 @@ fn logouts_are_stored_behind_each_optional_part_of_the_state() {
         let access = tenants.store.access();
         for access in [
             access.clone(),
-            crate::kv::internal::with_etcd_remains(access.clone(), vec![crate::types::Revision(1)], vec![2]),
+            access.clone().with_etcd_remains(vec![kuberaft_types::types::Revision(1)], vec![2]),
         ] {
             assert_eq!(Access::decode(access.encode().into()), Ok(access));
         }

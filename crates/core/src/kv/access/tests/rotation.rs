@@ -1,7 +1,7 @@
 //! While a password is rotated, the old one and its logins stay valid. They end with the rotation, and nothing else does.
 
 use super::*;
-use crate::kv::internal::{OldFences, lost_rights, without_logins};
+use crate::kv::{OldFences, lost_rights, without_logins};
 
 /// Declares user `d` with this hash, and leaves it its previous one if `is_rotating`.
 fn declare(hash: &'static str, is_rotating: bool) -> Change {

@@ -1,11 +1,11 @@
 //! What the fuzz target `compressed` runs: any bytes as an entry, as the records of a snapshot, as a frame, and as a value.
 
 use bytes::Bytes;
+use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
 
 use super::{EntryError, command_bytes, compress_entry, decode_entry, decode_outline};
 use crate::kv::values::compression::{EXPANDED_BYTES_MAX, expand};
 use crate::kv::{Command, Condition, Op, StateRecord, Store, Txn};
-use crate::types::{FeatureLevel, LogIndex, LogTime};
 
 /// Nothing expands beyond what it declares, and what expands is stored and read back unchanged.
 ///
@@ -66,7 +66,7 @@ fn entry_of(value: Bytes) -> Bytes {
     let put = |key: &'static str, value: String| Op::Put {
         key: key.into(),
         value: Some(value.into()),
-        lease: Some(crate::types::LeaseId::NONE),
+        lease: Some(kuberaft_types::types::LeaseId::NONE),
     };
     txn.success.extend([put("small", "value".into()), put("second", "image: nginx\n".repeat(40))]);
     Command::from(txn).encode()

@@ -19,14 +19,13 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use crc32c::crc32c;
 
-use kuberaft_types::internal::COMPRESSED;
-pub use kuberaft_types::internal::command_bytes;
-
 use super::access::{Decoded, decode_submission};
 use super::{CommandError, Malformed, Undecodable, length, take, take_bytes, take_u32};
 use crate::kv::access::AccessChange;
 use crate::kv::follow::{FollowChange, MirroredChange};
 use crate::kv::forgotten::{prefix_bytes, without_prefixes};
+use crate::kv::framing::COMPRESSED;
+pub use crate::kv::framing::command_bytes;
 use crate::kv::values::compression::{EXPANDED_BYTES_MAX, compress, expand};
 use crate::kv::{Action, Op, Store, Submission, Txn, Work};
 

@@ -1,13 +1,15 @@
 //! An entry with compressed values does what the plain one does, and no false length gets past its outline.
 
+use kuberaft_raft::{Entry, Payload};
+use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, Term};
+
 use super::*;
 use crate::kv::access::Principal;
 use crate::kv::digest::mix;
 use crate::kv::follow::MirroredRevision;
-use crate::kv::internal::{COMPRESSION_LEVEL, StateRecord, is_compressed, stored_bytes, whole_records};
-use crate::kv::{Command, Condition, IdempotencyKey, Row, is_access_change};
-use crate::raft::{Entry, Payload};
-use crate::types::{LeaseId, LogIndex, LogTime, Revision, Term};
+use crate::kv::{
+    COMPRESSION_LEVEL, Command, Condition, IdempotencyKey, Row, StateRecord, is_access_change, whole_records,
+};
 use crate::wall_time::{WallTime, with_time};
 
 fn text(word: &str) -> Bytes {
@@ -54,12 +56,12 @@ fn the_state_is_that_of_the_plain_entry_and_only_takes_less_space() {
             (plain.hash(), plain.size_bytes(), &plain_changes)
         );
         let rows = store.rows_by_revision();
-        let found: Vec<_> = rows.iter().filter(|row| is_compressed(row)).map(Row::key).collect();
+        let found: Vec<_> = rows.iter().filter(|row| row.is_compressed()).map(Row::key).collect();
         assert_eq!(found, shrunk.iter().map(|key| key.as_bytes()).collect::<Vec<_>>());
 
         let mut bytes = Vec::new();
         whole_records(store.state_records()).for_each(|record| record.unwrap().encode_stored(&mut bytes));
-        assert_eq!(bytes.len() as u64, stored_bytes(&store).0 + 4 * shrunk.len() as u64);
+        assert_eq!(bytes.len() as u64, store.stored_bytes().0 + 4 * shrunk.len() as u64);
         assert!(StateRecord::decode_all(bytes.into()).unwrap().into_iter().eq(plain.state_records()));
     }
 }
@@ -73,8 +75,12 @@ fn an_entry_needs_the_level_and_counts_as_the_plain_one() {
         assert_eq!(Command::feature_level(&entry), COMPRESSION_LEVEL);
         assert_eq!(Submission::decode(&entry).as_ref(), Ok(&submission));
         let size = |data| {
-            Entry { term: Term(1), index: LogIndex(1), time: LogTime(1), payload: Payload::Command(data) }
-                .size_bytes()
+            crate::consensus::entry_bytes(&Entry {
+                term: Term(1),
+                index: LogIndex(1),
+                time: LogTime(1),
+                payload: Payload::Command(data),
+            })
         };
         assert_eq!(size(entry), size(plain));
     }

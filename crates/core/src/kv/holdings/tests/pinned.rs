@@ -1,7 +1,8 @@
 //! A retry within ten minutes gets the first result or is refused, whatever is written in between.
 
+use kuberaft_types::internal::Random;
+
 use super::*;
-use crate::random::Random;
 
 /// Operations of a transaction whose outcome has almost the largest size.
 const LARGE: usize = 15_000;
@@ -55,7 +56,7 @@ fn a_refusal_changes_nothing_although_some_outcomes_have_expired() {
 fn greedy_users_leave_others_room_to_pin() {
     let mut shared = Shared::new(PINNED_LEVEL, true);
     for user in (0..30).map(|user| user.to_string()) {
-        let ops = usize::try_from(pinned_of_user(&shared.store, &user).limit / 64 / 50).unwrap();
+        let ops = usize::try_from(shared.store.pinned_of_user(&user).limit / 64 / 50).unwrap();
         let taken = (0..100).take_while(|key| shared.once(&user, *key, txn(ops)).is_ok()).count();
         assert!((40..=50).contains(&taken), "user {user} took {taken}");
     }

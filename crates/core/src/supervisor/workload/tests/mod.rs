@@ -1,13 +1,16 @@
 //! Single decisions about a StatefulSet. The simulator tries how they combine.
 
 mod changes;
+mod rollout;
+mod scaling;
 
 use std::sync::Arc;
+
+use kuberaft_raft::{Configuration, Member, PeerStatus};
 
 use super::*;
 use crate::health::{MemberConditions, MemberNews, Vitals};
 use crate::membership::{Pod, Workload};
-use crate::raft::{Configuration, Member, PeerStatus};
 
 fn at(seconds: u64) -> Instant {
     Instant(seconds * 1_000_000)

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_core::kv::internal::FOOTPRINT_LEVEL;
-use kuberaft_core::kv::{Action, Op, Txn};
+use kuberaft_core::kv::{Action, FOOTPRINT_LEVEL, Op, Txn};
 use kuberaft_types::types::{FeatureLevel, LeaseId};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{StreamExt, stream};
-use kuberaft_core::membership::internal::{MemberSilence, SilenceCause};
+use kuberaft_core::membership::{MemberSilence, SilenceCause};
 use serde_json::json;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! A cursor continues the listing that it came from, or is refused.
 
-use kuberaft_core::internal::MemberState;
 use kuberaft_core::kv::{Condition, Txn};
+use kuberaft_core::supervisor::MemberState;
 use kuberaft_types::types::FeatureLevel;
 use serde_json::json;
 

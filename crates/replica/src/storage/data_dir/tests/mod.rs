@@ -3,9 +3,8 @@
 mod remade;
 
 use bytes::Bytes;
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::StateRecord;
-use kuberaft_core::raft::{Entry, HardState, Payload};
+use kuberaft_core::kv::{Row, StateRecord};
+use kuberaft_raft::{Entry, HardState, Payload};
 use kuberaft_types::types::{IoId, LeaseId, LogIndex, LogPosition, LogTime, Revision, RowRevision, Term};
 
 use super::*;

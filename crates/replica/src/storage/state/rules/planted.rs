@@ -1,8 +1,7 @@
 //! The rules of the state on disk with a bug that is chosen when the program runs.
 
 use kuberaft_core::kv::Row;
-use kuberaft_core::plant::Planted;
-use kuberaft_core::plant::internal::StatePlant;
+use kuberaft_types::internal::{Planted, StatePlant};
 use kuberaft_types::types::LogPosition;
 
 use super::sound;

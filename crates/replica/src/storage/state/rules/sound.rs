@@ -1,7 +1,7 @@
 //! The rules of the state on disk. As in `raft/rules/sound.rs`, each is a small function that decides.
 
 use kuberaft_core::kv::Row;
-use kuberaft_core::plant::Planted;
+use kuberaft_types::internal::Planted;
 use kuberaft_types::types::LogPosition;
 
 /// The rules of a correct state store. A value, so that a store can carry other ones.

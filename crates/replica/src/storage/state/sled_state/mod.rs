@@ -10,10 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kuberaft_core::kv::View;
-use kuberaft_core::kv::internal::{
-    COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StateView, StoredBytes, ValueCache, row_estimate,
-};
+use kuberaft_core::kv::{COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StoredBytes, ValueCache, View};
 use kuberaft_types::types::{FeatureLevel, LogPosition, RowRevision};
 
 use self::reclaim::Reclaim;
@@ -357,7 +354,7 @@ impl CheckpointStore for SledStore {
     fn begin_reclaim(&mut self, at: LogPosition, view: &View) -> Result<(), StorageError> {
         if self.may_begin_round(at) {
             let view = view.clone();
-            self.begin_round(row_estimate(&view), move || Box::new(view.state_records()), false)
+            self.begin_round(view.row_estimate(), move || Box::new(view.state_records()), false)
         } else {
             Ok(())
         }

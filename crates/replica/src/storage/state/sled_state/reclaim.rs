@@ -6,7 +6,7 @@
 
 use std::sync::atomic::Ordering;
 
-use kuberaft_core::internal::DiskBudget;
+use kuberaft_core::supervisor::DiskBudget;
 use kuberaft_types::types::{LogPosition, RowRevision};
 
 use super::planning::{Planning, RoundPlan};

@@ -6,7 +6,8 @@
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-use kuberaft_core::internal::{DiskBudget, RepairKind};
+use kuberaft_core::health::RepairKind;
+use kuberaft_core::supervisor::DiskBudget;
 
 use super::SledStore;
 use crate::storage::StorageError;

@@ -5,12 +5,11 @@ use std::fs;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use kuberaft_core::kv::internal::{
-    COMPRESSION_LEVEL, RELEASE_LEVEL, StateMachine, StateView, compress_entry, decode_entry,
-    release_previous, stored_bytes,
+use kuberaft_core::kv::{
+    Action, COMPRESSION_LEVEL, Command, Condition, Keys, Op, RELEASE_LEVEL, Store, Txn, compress_entry,
+    decode_entry,
 };
-use kuberaft_core::kv::{Action, Command, Condition, Keys, Op, Store, Txn};
-use kuberaft_core::random::Random;
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::FeatureLevel;
 
 use super::crash::after_a_crash;
@@ -37,7 +36,7 @@ fn hash_of(checkpoint: &Checkpoint, records: Vec<StateRecord>) -> u64 {
     for record in records {
         store.load(record);
     }
-    release_previous(&mut store, checkpoint.configuration.feature_level);
+    store.release_previous(checkpoint.configuration.feature_level);
     store.hash()
 }
 
@@ -65,7 +64,7 @@ impl DrivenState {
         frames
             .lend(&mut self.store, |store| store.execute(level, index, LogTime(0), submission, &mut records))
             .unwrap();
-        release_previous(&mut self.store, self.level);
+        self.store.release_previous(self.level);
         let configuration = Arc::new(Configuration { feature_level: self.level, ..Configuration::default() });
         assert!(self.state.make_room(&records).unwrap());
         self.state.write(&records).unwrap();
@@ -89,7 +88,7 @@ impl DrivenState {
 
     /// Begins a round if one is due, and returns whether it was.
     fn begin(&mut self) -> bool {
-        let is_due = self.state.needs_rewrite(stored_bytes(&self.store)).unwrap();
+        let is_due = self.state.needs_rewrite(self.store.stored_bytes()).unwrap();
         if is_due {
             self.state.begin_reclaim(self.state.checkpoint().applied, &self.store.view()).unwrap();
         }
@@ -339,7 +338,7 @@ fn compressed_values_wait_for_their_level_and_are_collected_by_the_space_that_th
 
     let mut restarted = Store::at(node.store.revision()).with_stubs(512);
     node.state.restore(&mut |record| restarted.load(record)).unwrap();
-    assert_eq!(stored_bytes(&restarted), stored_bytes(&node.store));
+    assert_eq!(restarted.stored_bytes(), node.store.stored_bytes());
     for row in restarted.rows_by_revision() {
         assert_eq!(row.whole().unwrap().value_len(), row.value_len());
     }

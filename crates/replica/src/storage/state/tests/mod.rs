@@ -8,9 +8,8 @@ mod values;
 use std::fs::File;
 use std::path::Path;
 
-use kuberaft_core::kv::internal::{StateRecord, StoredBytes};
-use kuberaft_core::kv::{Remembered, Row, TxnResult};
-use kuberaft_core::raft::Member;
+use kuberaft_core::kv::{Remembered, Row, StateRecord, StoredBytes, TxnResult};
+use kuberaft_raft::Member;
 use kuberaft_types::types::{LeaseId, NodeId, RowRevision, Session, Term};
 
 use super::database::has_blobs;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_core::kv::internal::ValueHome;
+use kuberaft_core::kv::ValueHome;
 use kuberaft_types::types::RowRevision;
 
 use super::group::OpenFile;

@@ -2,9 +2,8 @@
 
 use std::collections::VecDeque;
 
-use kuberaft_core::internal::RepairKind;
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::{Caching, ExpandedBytes, expanded_len, load_rows, stored_len};
+use kuberaft_core::health::RepairKind;
+use kuberaft_core::kv::{Caching, ExpandedBytes, Row, load_rows};
 use kuberaft_types::types::RowRevision;
 
 use super::ValueFiles;
@@ -43,7 +42,7 @@ pub struct CollectionPiece {
 }
 
 pub(super) fn copied_bytes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> u64 {
-    rows.into_iter().map(|row| ENTRY_BYTES as u64 + stored_len(row).0).sum()
+    rows.into_iter().map(|row| ENTRY_BYTES as u64 + row.stored_len().0).sum()
 }
 
 impl<F: Files> Collection<F> {
@@ -90,7 +89,7 @@ impl<F: Files> Collection<F> {
             && let Some(row) = job.rows.pop_front()
         {
             piece.bytes += copied_bytes([&row]);
-            expanded_bytes += expanded_len(&row);
+            expanded_bytes += row.expanded_len();
             rows.push(row);
         }
         let mut loaded = rows.clone();

@@ -17,8 +17,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use crc32c::{crc32c, crc32c_append};
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::{LARGE_VALUE_BYTES, ValueHome, stored_value};
+use kuberaft_core::kv::{LARGE_VALUE_BYTES, Row, ValueHome};
 use kuberaft_types::types::{Revision, RowRevision};
 
 use super::{ListedFile, ValueDirectory};
@@ -258,7 +257,7 @@ impl<F: Files> FileWriter<F> {
     }
 
     pub(super) fn push(&mut self, row: &Row, whole: &Row) -> Result<(), StorageError> {
-        let (stored, start) = (stored_value(whole), self.values.len() as u64);
+        let (stored, start) = (whole.stored_value(), self.values.len() as u64);
         self.grouped.extend(row.is_stub().then(|| (row.clone(), start..start + stored.len() as u64)));
         let revision = row.revision();
         self.first.get_or_insert(revision);

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kuberaft_core::kv::internal::{NOWHERE, ValueCache, ValueError, ValueFault, ValueHome, ValueSource};
+use kuberaft_core::kv::{NOWHERE, ValueCache, ValueError, ValueFault, ValueHome, ValueSource};
 
 use crate::storage::files::{File, Files};
 

@@ -36,8 +36,7 @@ pub use check::FileCheck;
 pub use collection::{Collection, CollectionPiece};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) use group::decode_index;
-use kuberaft_core::kv::Row;
-use kuberaft_core::kv::internal::{Caching, ValueCache, ValueHome, load_rows};
+use kuberaft_core::kv::{Caching, Row, ValueCache, ValueHome, load_rows};
 use kuberaft_types::types::RowRevision;
 pub use plan::CollectionGoal;
 pub use reader::{Located, ValueReader};

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use kuberaft_core::kv::internal::{NOWHERE, StateRecord, compressed_stub};
+use kuberaft_core::kv::{NOWHERE, StateRecord};
 use kuberaft_types::types::{Revision, RowRevision};
 
 use super::group::{IndexEntry, OpenFile};
@@ -104,7 +104,7 @@ impl<F: Files> ValueReader<F> {
             let lost =
                 || StorageError::damaged(&self.directory.path_of(number), "a value without a digest is lost");
             let (home, row) = self.directory.home(number).zip(stub.in_memory()).ok_or_else(lost)?;
-            let row = compressed_stub(row, stub.stored_length as usize);
+            let row = row.compressed_stub(stub.stored_length as usize);
             home.place(&row, NOWHERE..NOWHERE + u64::from(stub.stored_length));
             return Ok(Some(Located { stored: BlockItem::Whole(StateRecord::Row(row)), place: None }));
         }
@@ -116,7 +116,7 @@ impl<F: Files> ValueReader<F> {
             && let Some(home) = &file.home
             && let Some(row) = stub.in_memory()
         {
-            let row = compressed_stub(row, length_of(bytes));
+            let row = row.compressed_stub(length_of(bytes));
             home.place(&row, bytes.clone());
             return Ok(Some(Located { stored: BlockItem::Whole(StateRecord::Row(row)), place: None }));
         }

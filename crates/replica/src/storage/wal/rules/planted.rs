@@ -4,8 +4,8 @@
 use std::io;
 use std::ops::Deref;
 
-use kuberaft_core::plant::{Plant, Planted};
-use kuberaft_core::raft::HardState;
+use kuberaft_raft::HardState;
+use kuberaft_types::internal::{Plant, Planted};
 use kuberaft_types::types::{LogIndex, LogPosition};
 
 use super::sound;

@@ -3,8 +3,8 @@
 
 use std::io;
 
-use kuberaft_core::plant::Planted;
-use kuberaft_core::raft::{AppendEntries, HardState};
+use kuberaft_raft::{AppendEntries, HardState};
+use kuberaft_types::internal::Planted;
 use kuberaft_types::types::{LogIndex, LogPosition};
 
 use crate::storage::files::File;

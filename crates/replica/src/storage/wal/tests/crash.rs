@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use kuberaft_core::raft::{Entry, HardState};
-use kuberaft_core::random::Random;
+use kuberaft_raft::{Entry, HardState};
+use kuberaft_types::internal::Random;
 use kuberaft_types::types::{LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::memory::{Content, DiskOperation, MemoryDisk, MemoryFiles, put};

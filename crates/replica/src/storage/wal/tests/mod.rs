@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_core::raft::{Configuration, Member, Payload};
+use kuberaft_raft::{Configuration, Member, Payload};
 use kuberaft_types::types::{IoId, LogTime, Session, Term};
 
 use self::memory::MemoryFiles;
@@ -177,7 +177,7 @@ fn reads_stop_at_the_limits_asked_for() {
         }
     }
     assert_eq!(wal.read(LogIndex(5), LogIndex(9), 0).unwrap(), entries[4..5], "one is always given");
-    let two = entries[2].size_bytes() + entries[3].size_bytes();
+    let two = entries[2..4].iter().map(kuberaft_core::consensus::entry_bytes).sum();
     assert_eq!(wal.read(LogIndex(3), LogIndex(9), two).unwrap(), entries[2..4]);
     assert_eq!(wal.read(LogIndex(10), LogIndex(20), two).unwrap(), []);
     let before = wal.read(LogIndex(0), LogIndex(1), 1);

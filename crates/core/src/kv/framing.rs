@@ -1,21 +1,18 @@
 //! What the key-value store puts in front of a command: a time, a bound, and the head of a compressed one, each of them optional.
-//!
-//! The store writes and reads these. They are defined here because released methods of Raft's entries and messages return
-//! [`command_bytes`], and take no argument that could supply it.
 
 /// Begins the leader's time of day. Like the other two tags, it stands in the place of a command's version.
-pub const TIMED: u8 = 4;
+pub(crate) const TIMED: u8 = 4;
 /// Begins a command with compressed values. Its expanded length follows in four bytes.
-pub const COMPRESSED: u8 = 5;
+pub(crate) const COMPRESSED: u8 = 5;
 /// Begins the log index after which a write was first tried.
-pub const BOUNDED: u8 = 6;
+pub(crate) const BOUNDED: u8 = 6;
 /// The length of a time or a bound, with its tag.
-pub const PREFIX_BYTES: usize = 1 + 8;
+pub(crate) const PREFIX_BYTES: usize = 1 + 8;
 
 /// Returns the data of an entry without its time and its bound.
 #[must_use]
 #[inline]
-pub fn without_prefixes(data: &[u8]) -> &[u8] {
+pub(crate) fn without_prefixes(data: &[u8]) -> &[u8] {
     fn skip(data: &[u8], tag: u8) -> &[u8] {
         data.get(PREFIX_BYTES..).filter(|_| data.first() == Some(&tag)).unwrap_or(data)
     }
