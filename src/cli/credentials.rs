@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 
 use clap::Args;
 use kuberaft_client::client::Credentials;
-use kuberaft_client::types::Password;
 use kuberaft_server::declared::{PasswordError, password, password_file};
+use kuberaft_types::Password;
 use kuberaft_types::internal::shown_name;
 
 use super::CliError;

@@ -8,7 +8,7 @@ use std::path::Path;
 use clap::Args;
 use kuberaft_client::client::ClientError;
 use kuberaft_client::client::wire::KeyEntry;
-use kuberaft_client::types::{Condition, Revision};
+use kuberaft_types::{Condition, Revision};
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -7,8 +7,8 @@ use clap::Args;
 use kuberaft_client::client::{Credentials, Endpoint};
 use kuberaft_client::tls::internal::connector_with;
 use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
-use kuberaft_client::types::Address;
 use kuberaft_server::k8s::AdministratorAccess;
+use kuberaft_types::Address;
 
 use super::CliError;
 use super::credentials::CredentialFlags;

@@ -11,8 +11,8 @@ use kuberaft_archiver::{FileTarget, is_standard_output};
 use kuberaft_backup::{Keyring, Sealer};
 use kuberaft_client::client::Listing;
 use kuberaft_client::client::wire::{KeyEntry, Text};
-use kuberaft_client::types::LeaseId;
 use kuberaft_core::kv::View;
+use kuberaft_types::LeaseId;
 use serde::Serialize;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};

@@ -5,8 +5,8 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use kuberaft_client::client::Endpoint;
-use kuberaft_client::types::Address;
 use kuberaft_server::k8s::{Admin, AdministratorAccess, Finding, KubeError, ObservedStatefulSet};
+use kuberaft_types::Address;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;

@@ -9,7 +9,7 @@ use clap::{Args, value_parser};
 use kuberaft_backup::{RestorePoint, rfc3339};
 use kuberaft_client::client::internal::{ChangesFrom, KeyChange, changes};
 use kuberaft_client::client::wire::{ChangeEntry, Text, WatchEvent};
-use kuberaft_client::types::Revision;
+use kuberaft_types::Revision;
 use kuberaft_types::internal::on_one_line;
 use serde::Serialize;
 

@@ -9,7 +9,7 @@ use clap::Args;
 use kuberaft_client::client::internal::GENERATED_KEY_PREFIX;
 use kuberaft_client::client::wire::{KeyEntry, Text};
 use kuberaft_client::client::{ClientError, GetResult, Listing};
-use kuberaft_client::types::{Condition, IdempotencyKey, LeaseId, Revision};
+use kuberaft_types::{Condition, IdempotencyKey, LeaseId, Revision};
 use serde::Serialize;
 
 use super::client::{ClientFlags, ReadMode, block_on};

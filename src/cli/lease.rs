@@ -5,7 +5,7 @@ use kuberaft_client::client::ClientError;
 use kuberaft_client::client::internal::revoke_empty_leases;
 use kuberaft_client::client::wire::{DeletedReport, LeaseEntry, ListedLease, TTL_SECONDS_MAX};
 use kuberaft_client::input;
-use kuberaft_client::types::LeaseId;
+use kuberaft_types::LeaseId;
 use kuberaft_types::internal::shown_name;
 
 use super::client::{ClientFlags, block_on, unless_interrupted};

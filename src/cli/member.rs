@@ -7,8 +7,8 @@ use kuberaft_client::client::internal::finalize_upgrade;
 use kuberaft_client::client::{
     ChangeResult, ClientError, MemberChange, MemberDetail, MemberToAdd, MembersReport, WriteOutcome,
 };
-use kuberaft_client::types::{Address, LogIndex, Name, NodeId};
 use kuberaft_types::internal::{Column, Table};
+use kuberaft_types::{Address, LogIndex, Name, NodeId};
 
 use super::client::{ClientFlags, block_on};
 use super::output::{Layout, Output};

@@ -563,7 +563,7 @@ mod tests {
         check("kuberaft debug verify", "<DIR>");
         check("kuberaft chaos watch --pods kv", "--headless <HOST>");
         check("kuberaft chaos watch --endpoints a=b", "expected host:port");
-        let possible = kuberaft_types::internal::Planted::POSSIBLE;
+        let possible = kuberaft_plant::Planted::POSSIBLE;
         let unknown = if possible { "the bugs are vote-not-persisted" } else { "--features planted-bugs" };
         check("kuberaft scenario election-1 --plant no-such-bug", unknown);
         check("kuberaft sim --plant no-such-bug", unknown);

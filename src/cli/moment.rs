@@ -9,9 +9,9 @@ use kuberaft_backup::{RestoreGoal, RestorePoint, parse_rfc3339};
 use kuberaft_client::client::ClientError;
 use kuberaft_client::client::wire::{KeyEntry, Text};
 use kuberaft_client::input;
-use kuberaft_client::types::{LeaseId, Revision};
 use kuberaft_core::kv::{Keys, RangeRequest, Row, View};
 use kuberaft_core::wall_time::WallTime;
+use kuberaft_types::{LeaseId, Revision};
 
 use super::CliError;
 use super::client::{ClientFlags, block_on};

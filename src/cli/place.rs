@@ -2,10 +2,10 @@
 //! cluster.
 
 use clap::Args;
-use kuberaft_client::types::ClusterId;
 use kuberaft_core::membership::latch::Latch;
 use kuberaft_replica::storage::Place;
 use kuberaft_server::k8s::{EarlierCluster, LatchMap};
+use kuberaft_types::ClusterId;
 use serde::Serialize;
 
 use super::CliError;

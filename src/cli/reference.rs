@@ -160,8 +160,8 @@ fn limits() -> String {
         ("Lease TTL in seconds, HTTP API", TTL_SECONDS_MAX),
         ("Lease TTL in seconds, etcd API", LEASE_SECONDS_MAX),
         ("Members, including learners", kuberaft_raft::MEMBERS_MAX as u64),
-        ("Password, in bytes", kuberaft_client::types::Password::BYTES_MAX as u64),
-        ("Idempotency key, in bytes", kuberaft_client::types::IdempotencyKey::BYTES_MAX as u64),
+        ("Password, in bytes", kuberaft_types::Password::BYTES_MAX as u64),
+        ("Idempotency key, in bytes", kuberaft_types::IdempotencyKey::BYTES_MAX as u64),
         (
             "Configuration, key or certificate file, in MiB",
             kuberaft_client::input::SMALL_FILE_BYTES_MAX >> 20,

@@ -3,9 +3,10 @@
 use std::fmt::Write;
 
 use clap::Args;
+use kuberaft_plant::{Plant, Planted};
 use kuberaft_sim::scenario::story::{NodeState, Step, StepKind, Story};
 use kuberaft_sim::scenario::{SCENARIOS, Scenario};
-use kuberaft_types::internal::{Column, Plant, Planted, Table};
+use kuberaft_types::internal::{Column, Table};
 
 use super::output::Format;
 use super::plant::parse_plant;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 
 use clap::{Args, value_parser};
 use kuberaft_client::client::wire::{ChangeEntry, WatchEvent};
-use kuberaft_client::types::Revision;
+use kuberaft_types::Revision;
 
 use super::client::{ClientFlags, block_on};
 use super::listing::shown;

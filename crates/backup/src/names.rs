@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use crate::archive::error::PointError;
 use crate::calendar::stamp;

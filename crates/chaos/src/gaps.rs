@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 /// Follows one writer through a round. Acknowledgements come in the order of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kuberaft_client::client::ClientError;
 use kuberaft_sim::linearizability::Call;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::{Condition, Instant};
+use kuberaft_types::{Condition, Instant};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant as Moment, sleep};

@@ -131,7 +131,7 @@ async fn exchange(
 mod tests {
     use bytes::Bytes;
     use kuberaft_client::client::WriteOutcome;
-    use kuberaft_types::types::{Condition, Revision};
+    use kuberaft_types::{Condition, Revision};
 
     use super::*;
     use crate::scripted::{Does, NO_LEADER, Scripted, WRITTEN};

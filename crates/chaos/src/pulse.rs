@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_sim::linearizability::{Call, CallOutcome};
-use kuberaft_types::types::{Condition, Instant};
+use kuberaft_types::{Condition, Instant};
 use tokio::sync::watch;
 use tokio::time::{Instant as Moment, sleep_until};
 

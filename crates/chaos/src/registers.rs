@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kuberaft_sim::linearizability;
 use kuberaft_sim::linearizability::{Call, CallOutcome, Operation, Reason, Returned};
 use kuberaft_types::internal::{Backoff, Random};
-use kuberaft_types::types::{Condition, Instant, Revision};
+use kuberaft_types::{Condition, Instant, Revision};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant as Moment, sleep, sleep_until};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use kuberaft_sim::linearizability::{Call, CallOutcome};
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::{Condition, Instant};
+use kuberaft_types::{Condition, Instant};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -14,5 +14,6 @@ pub mod store;
 pub mod tls;
 
 pub use client::{Client, ClientError, ClusterClient};
-pub use kuberaft_types::types;
+#[doc(inline)]
+pub use kuberaft_types as types;
 pub use store::Store;

@@ -2,7 +2,7 @@
 
 use kuberaft_raft::internal::{CommandFormat, TimeStamps};
 use kuberaft_raft::{Entry, Message, MessageSize, Settings};
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 
 use crate::kv::{command_bytes, is_access_change};
 use crate::wall_time::{TIME_LEVEL, with_time, without_time};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 
 /// Operations that a transaction may have, as in etcd.
 pub const TXN_OPS_MAX: usize = 128;

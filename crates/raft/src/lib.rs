@@ -129,9 +129,7 @@ mod rules;
 #[cfg(test)]
 mod testing;
 
-#[doc(inline)]
-pub use kuberaft_types::types;
-pub use kuberaft_types::types::WriteOutcome;
+pub use kuberaft_types::WriteOutcome;
 
 pub use self::interface::change::{AdminRefusal, Change, NewMember};
 pub use self::interface::check::{NUMBER_MAX, Unfit};
@@ -152,6 +150,16 @@ pub use self::paper::log::RecoveredState;
 pub use self::paper::step::Raft;
 pub use self::product::divergence::STATE_DIGESTS_MAX;
 pub use self::rules::Rules;
+
+/// Identifiers, terms, indexes and times.
+pub mod types {
+    #[doc(inline)]
+    pub use kuberaft_types::{
+        Address, AddressError, ClusterId, FeatureLevel, GroupId, IdentityError, Instant, IoId, LogIndex,
+        LogPosition, LogTime, Name, NameError, NodeId, ProposalId, ReadId, RequestId, Session, StagedId,
+        StateDigest, Term, WriteOutcome,
+    };
+}
 
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]

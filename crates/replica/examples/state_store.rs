@@ -19,7 +19,7 @@ use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir};
-use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, Term};
+use kuberaft_types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, Term};
 
 /// Writes in one checkpoint: what a busy node applies in a second.
 const CHECKPOINT_ROWS: u64 = 30_000;
@@ -153,7 +153,7 @@ fn start(directory: &Path, keys: u64, value_bytes: u64) -> Result<(), Box<dyn Er
         let OpenedData { lock: _lock, wal, recovered: found, state, .. } = OpenedData::of(data)?;
         let parts = started.elapsed();
         let disk = StoredReplica { node_id: identity.node_id, wal, found, state };
-        let replica = recover(disk, raft_settings(), 1, kuberaft_types::types::Instant(0))?;
+        let replica = recover(disk, raft_settings(), 1, kuberaft_types::Instant(0))?;
         println!(
             "start {:.2?}: directory {opened:.2?}, log and state opened {:.2?}, {} keys restored {:.2?}",
             started.elapsed(),

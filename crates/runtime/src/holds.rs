@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 /// The first key in the queue of a lock or an election.
 #[derive(Clone, Debug, PartialEq, Eq)]

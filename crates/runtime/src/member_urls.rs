@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 /// What the address of a Unix socket begins with, among those that a peer is dialled at.
 pub(crate) const UNIX_PREFIX: &str = "unix://";

@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use bytes::Bytes;
 use kuberaft_raft::Message;
-use kuberaft_types::types::{Instant, LogPosition, NodeId, RequestId};
+use kuberaft_types::{Instant, LogPosition, NodeId, RequestId};
 
 use crate::churn::Ask;
 use crate::clients::{Reply, Token};

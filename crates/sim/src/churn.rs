@@ -10,11 +10,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use kuberaft_core::membership::Standing;
+use kuberaft_plant::Plant;
 use kuberaft_raft::{AdminRefusal, Change, Configuration, NewMember, RoleName};
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_replica::storage::wal::{Owner, Wal};
-use kuberaft_types::internal::{Plant, Random};
-use kuberaft_types::types::{LogIndex, NodeId, RequestId};
+use kuberaft_types::internal::Random;
+use kuberaft_types::{LogIndex, NodeId, RequestId};
 
 use crate::agenda::SimEvent;
 use crate::cluster::{CLUSTER, Cluster, DIRECTORY, options};
@@ -389,7 +390,7 @@ fn new_member(id: NodeId, stays_learner: bool) -> NewMember {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::Instant;
+    use kuberaft_types::Instant;
 
     use super::*;
     use crate::setup::Setup;

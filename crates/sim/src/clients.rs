@@ -11,7 +11,7 @@ use kuberaft_core::kv::{
 };
 use kuberaft_raft::{Refusal, WriteOutcome};
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use crate::workload::{ClientWorkload, Drawing, Seen};
 

@@ -1,6 +1,6 @@
 //! A node's own clock: it may start anywhere, run fast or slow, and jump forward.
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 const MILLION: u64 = 1_000_000;
 

@@ -13,7 +13,7 @@ use kuberaft_core::wall_time::WallTime;
 use kuberaft_raft::{AppendEntries, Configuration, Entry, Member, RoleName, Status};
 use kuberaft_replica::storage::wal::{Options, Owner, Wal};
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{ClusterId, Instant, LogIndex, NodeId, Session};
+use kuberaft_types::{ClusterId, Instant, LogIndex, NodeId, Session};
 
 use crate::agenda::{Agenda, SimEvent};
 use crate::churn::Churn;

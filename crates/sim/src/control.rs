@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kuberaft_core::kv::Txn;
 use kuberaft_raft::RoleName;
 use kuberaft_replica::parts::turn::Request;
-use kuberaft_types::types::{Condition, Instant};
+use kuberaft_types::{Condition, Instant};
 
 use crate::clients::{ClientCall, Token};
 use crate::cluster::Cluster;

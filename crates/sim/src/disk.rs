@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 const BLOCK_BYTES: usize = 4096;
 const SECTOR_BYTES: usize = 512;

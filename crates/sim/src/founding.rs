@@ -12,11 +12,12 @@ use kuberaft_core::membership::{
     InitialCluster, InitialMember, Intent, Invitation, JoinPolicy, Local, Permission, Round, Standing,
     founding_record, latch, silent_before_replaced,
 };
+use kuberaft_plant::Plant;
 use kuberaft_raft::Status;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::wal::{Owner, Wal};
-use kuberaft_types::internal::{Plant, Random};
-use kuberaft_types::types::{ClusterId, Instant, NodeId};
+use kuberaft_types::internal::Random;
+use kuberaft_types::{ClusterId, Instant, NodeId};
 
 use crate::agenda::SimEvent;
 use crate::cluster::{Cluster, DIRECTORY, options};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kuberaft_core::kv::Txn;
 use kuberaft_raft::internal::{Input, role_deadline};
-use kuberaft_types::types::{Condition, Instant, LogIndex, NodeId, Term};
+use kuberaft_types::{Condition, Instant, LogIndex, NodeId, Term};
 
 use crate::agenda::SimEvent;
 use crate::clients::ClientCall;

@@ -50,7 +50,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
-    use kuberaft_types::internal::{AccessPlant, Plant, Planted, StatePlant};
+    use kuberaft_plant::{Plant, Planted};
 
     use super::*;
     use crate::lies::WireCodec;
@@ -92,28 +92,26 @@ mod tests {
             Plant::LeaseBeginsAgain,
         ];
         let in_access = [
-            AccessPlant::RevokeUnchecked,
-            AccessPlant::NestedUnchecked,
-            AccessPlant::WatchChecksFirstKey,
-            AccessPlant::AccessForgotten,
-            AccessPlant::WatchOutlivesPermission,
+            Plant::RevokeUnchecked,
+            Plant::NestedUnchecked,
+            Plant::WatchChecksFirstKey,
+            Plant::AccessForgotten,
+            Plant::WatchOutlivesPermission,
         ];
         let in_state = [
-            StatePlant::CollectAheadOfCheckpoint,
-            StatePlant::CheckpointAheadOfLog,
-            StatePlant::CollectHistory,
-            StatePlant::AnyQuestionConfirms,
-            StatePlant::EarlierEchoConfirms,
-            StatePlant::NoticeUnchecked,
-            StatePlant::OutcomeDependsOnCache,
+            Plant::CollectAheadOfCheckpoint,
+            Plant::CheckpointAheadOfLog,
+            Plant::CollectHistory,
+            Plant::AnyQuestionConfirms,
+            Plant::EarlierEchoConfirms,
+            Plant::NoticeUnchecked,
+            Plant::OutcomeDependsOnCache,
         ]
-        .map(StatePlant::planted);
-        for planted in
-            in_access.map(Planted::in_access).into_iter().chain(in_state).chain(plants.map(Planted::new))
+        .map(Planted::new);
+        for planted in in_access.map(Planted::new).into_iter().chain(in_state).chain(plants.map(Planted::new))
         {
             // Any two of three voters are a quorum, so a follower's question needs no round there.
-            let needs_five = StatePlant::AnyQuestionConfirms.is_in(planted)
-                || StatePlant::EarlierEchoConfirms.is_in(planted);
+            let needs_five = planted.is(Plant::AnyQuestionConfirms) || planted.is(Plant::EarlierEchoConfirms);
             let plan = |seed| RunPlan {
                 seed,
                 nodes: if needs_five { 5 } else { 3 },

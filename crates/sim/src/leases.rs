@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_core::kv::{Command, KnownLeader, LogProgress};
 use kuberaft_replica::parts::turn::Request;
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use crate::agenda::SimEvent;
 use crate::clients::Token;

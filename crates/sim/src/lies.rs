@@ -5,8 +5,8 @@
 //! tells them apart. Of the others nothing may be lost; no lie at all may make a node panic.
 
 use kuberaft_raft::{Append, Message, Payload, Promise, Signal};
+use kuberaft_types::LogPosition;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::LogPosition;
 
 /// Further than anything in a run, and nearer than what is refused for its size alone.
 const FAR: u64 = 1 << 20;

@@ -8,7 +8,7 @@ use kuberaft_replica::parts::recovery::{RecoveryError, StoredReplica, recover};
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::{Owner, RecoveredLog, Wal};
 use kuberaft_replica::storage::{Fit, check_fit};
-use kuberaft_types::types::{Instant, LogIndex, LogPosition};
+use kuberaft_types::{Instant, LogIndex, LogPosition};
 
 use crate::agenda::SimEvent;
 use crate::clients::{Ending, Reply};
@@ -206,7 +206,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn note_refused(&mut self, node: usize, peer: kuberaft_types::types::NodeId) {
+    pub(super) fn note_refused(&mut self, node: usize, peer: kuberaft_types::NodeId) {
         let machine = &mut self.machines[node];
         if let Some(process) = machine.process.as_mut().filter(|process| process.runs) {
             process

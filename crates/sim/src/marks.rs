@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kuberaft_core::wall_time::proposed_bytes;
 use kuberaft_raft::{Configuration, Entry, HardState, IndexedConfigurations, Payload};
-use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition, LogTime, Term};
+use kuberaft_types::{Instant, IoId, LogIndex, LogPosition, LogTime, Term};
 
 /// An entry, as far as two logs are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The network between nodes: delay, loss, duplication, reordering, and links cut one way or both.
 
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 /// TCP's shortest retransmission timeout, in microseconds.
 const RETRANSMISSION_MICROS: u64 = 200_000;

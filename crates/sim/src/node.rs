@@ -26,7 +26,7 @@ use kuberaft_replica::parts::{
 };
 use kuberaft_replica::storage::{Checkpoint, StorageError};
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{Instant, LogIndex, NodeId, ProposalId, RequestId};
+use kuberaft_types::{Instant, LogIndex, NodeId, ProposalId, RequestId};
 
 use crate::clients::{Reply, Token};
 use crate::clock::Clock;

@@ -9,7 +9,7 @@ use kuberaft_core::wall_time::WallTime;
 use kuberaft_raft::internal::Input;
 use kuberaft_raft::{ApplyInput, Event, HaltReason, LogInput, Message, Observation, RoleName, Signal};
 use kuberaft_replica::parts::turn::{End, Task};
-use kuberaft_types::types::{Instant, LogIndex, NodeId};
+use kuberaft_types::{Instant, LogIndex, NodeId};
 
 use crate::agenda::SimEvent;
 use crate::clients::{Reply, Token};

@@ -23,7 +23,7 @@ use kuberaft_replica::parts::Core;
 use kuberaft_replica::storage::files::{File, Files};
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{Instant, LogIndex, NodeId};
+use kuberaft_types::{Instant, LogIndex, NodeId};
 
 use crate::agenda::SimEvent;
 use crate::cluster::{CLUSTER, Cluster, DIRECTORY};

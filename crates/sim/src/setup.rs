@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use kuberaft_core::consensus::raft_settings;
 use kuberaft_core::kv::access::ACCESS_LEVEL;
+use kuberaft_plant::Planted;
 use kuberaft_replica::parts::turn::Credits;
-use kuberaft_types::internal::{Planted, Random};
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
+use kuberaft_types::internal::Random;
 
 use crate::disk::DiskTraits;
 use crate::network::NetworkTraits;

@@ -9,7 +9,7 @@ use kuberaft_core::health::Stage;
 use kuberaft_raft::{Event, RoleName};
 use kuberaft_replica::parts::snapshot::{Chunk, Cut, Header, Receiving, Sending, SnapshotRefused};
 use kuberaft_replica::storage::state::CheckpointStore;
-use kuberaft_types::types::{Instant, LogPosition, NodeId};
+use kuberaft_types::{Instant, LogPosition, NodeId};
 
 use crate::agenda::SimEvent;
 use crate::cluster::Cluster;

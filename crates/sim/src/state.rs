@@ -13,13 +13,14 @@ use std::{io, mem};
 
 use kuberaft_core::health::RepairKind;
 use kuberaft_core::kv::{Row, StateRecord, StoredBytes, ValueCache, View};
+use kuberaft_plant::Planted;
 use kuberaft_replica::storage::state::{
     BlockItem, CheckpointStore, Collection, CollectionPlan, DiskPressure, Garbage, LiveState, Located,
     RecordedFile, RowStub, StagingArea, StateBytes, StateRules, Survey, ValueFiles, is_covered,
 };
 use kuberaft_replica::storage::{Checkpoint, StorageError};
-use kuberaft_types::internal::{Planted, Random};
-use kuberaft_types::types::{Instant, LogPosition, RowRevision};
+use kuberaft_types::internal::Random;
+use kuberaft_types::{Instant, LogPosition, RowRevision};
 
 use self::volume::Volume;
 pub(super) use self::volume::{Failing, is_state_error};
@@ -537,7 +538,7 @@ impl StagingArea for SimStaging {
 #[cfg(test)]
 mod tests {
     use kuberaft_core::kv::Row;
-    use kuberaft_types::types::{LeaseId, LogIndex, Revision, RowRevision, Term};
+    use kuberaft_types::{LeaseId, LogIndex, Revision, RowRevision, Term};
 
     use super::*;
 

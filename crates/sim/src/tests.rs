@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kuberaft_plant::Planted;
 use kuberaft_raft::Observation;
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use crate::clients::Ending;
 use crate::cluster::Cluster;

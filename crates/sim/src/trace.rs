@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use kuberaft_raft::{Entry, HardState, Message, Observation, Promise, Refusal, RoleName, Signal};
-use kuberaft_types::types::{Instant, LogIndex, LogPosition, NodeId, Term};
+use kuberaft_types::{Instant, LogIndex, LogPosition, NodeId, Term};
 
 use crate::clients::{ClientCall, Ending};
 use crate::disk::Crash;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kuberaft_core::kv::access::Need;
 use kuberaft_core::kv::{Keys, RowChange, WatcherId};
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{Instant, Revision};
+use kuberaft_types::{Instant, Revision};
 
 use crate::agenda::SimEvent;
 use crate::cluster::Cluster;

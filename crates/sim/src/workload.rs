@@ -9,7 +9,7 @@ use kuberaft_core::kv::{
     RangeRequest, Relation, Sort, SortBy, Txn, TxnLimits, TxnResult,
 };
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 
 use crate::clients::ClientCall;
 

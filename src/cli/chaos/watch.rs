@@ -8,9 +8,9 @@ use kuberaft_chaos::{
     Control, FinalReport, JudgedRun, Load, LoadSettings, Names, PodNames, Reach, UnderTls, WatchProgress,
     authenticated, misunderstanding, rounds_table, serve_control,
 };
-use kuberaft_client::types::Address;
 use kuberaft_server::config::Span;
 use kuberaft_server::k8s::AdministratorAccess;
+use kuberaft_types::Address;
 use tokio::net::TcpListener;
 
 use crate::cli::client::block_on;

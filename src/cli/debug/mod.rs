@@ -147,11 +147,11 @@ mod tests {
     use std::ops::ControlFlow;
 
     use bytes::Bytes;
-    use kuberaft_client::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
     use kuberaft_core::kv::{Command, Condition, IdempotencyKey, Txn};
     use kuberaft_raft::{AppendEntries, Entry, Payload};
     use kuberaft_replica::storage::DataDir;
     use kuberaft_replica::storage::wal::{Options, StoredEntry};
+    use kuberaft_types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
     use super::*;
 

@@ -3,7 +3,6 @@
 use std::fmt::Write;
 
 use kuberaft_client::client::wire::Text;
-use kuberaft_client::types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
 use kuberaft_core::kv::access::Principal;
 use kuberaft_core::kv::{Action, Command, Compare, CompareTarget, Keys, Op, Relation, Submission, Txn, Work};
 use kuberaft_raft::{Configuration, EntryKind, HardState, Payload};
@@ -11,6 +10,7 @@ use kuberaft_replica::storage::inspect::DataDirReport;
 use kuberaft_replica::storage::wal::{Inspected, LogRecord, StoredEntry};
 use kuberaft_replica::storage::{AuditRecord, Cause};
 use kuberaft_types::internal::{on_one_line, shown_name};
+use kuberaft_types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
 use serde::Serialize;
 use serde_json::{Value, json};
 

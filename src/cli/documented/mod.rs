@@ -11,7 +11,7 @@ use std::path::Path;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, FromArgMatches};
-use kuberaft_types::internal::Planted;
+use kuberaft_plant::Planted;
 
 use super::arguments::{definition, match_arguments, without_empty_variables};
 use super::{Cli, CliError};

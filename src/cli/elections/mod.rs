@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use clap::Args;
 use kuberaft_client::client::internal::{ElectionEntry, ElectionsReport};
-use kuberaft_client::types::{ClusterId, Term};
 use kuberaft_types::internal::{Column, Table, on_one_line};
+use kuberaft_types::{ClusterId, Term};
 
 use self::reader::RecordReader;
 use super::client::{ClientFlags, block_on, unless_interrupted};

@@ -4,10 +4,10 @@ use std::str::FromStr;
 
 use kuberaft_client::tls::internal::dial_with;
 use kuberaft_client::tls::{IdentitySettings, PortSettings, TlsVersion};
-use kuberaft_client::types::{Address, Name};
 use kuberaft_server::config::{
     ClientListener, ListedPeer, ListenPlace, Setting, SettingProblem, ValueError, list_peers,
 };
+use kuberaft_types::{Address, Name};
 
 use super::given::{GivenValue, entries};
 use super::spelling::rejected;

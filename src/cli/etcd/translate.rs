@@ -5,10 +5,10 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-use kuberaft_client::types::Name;
 use kuberaft_node::credentials::BCRYPT_COSTS;
 use kuberaft_node::service::AdminAccess;
 use kuberaft_server::config::{CompactionMode, LogFormat, Setting, SettingsBuilder, Size, Span};
+use kuberaft_types::Name;
 
 use super::given::{GivenFlags, GivenValue};
 use super::spelling::{etcd_name, rejected};

@@ -4,8 +4,8 @@ use kuberaft_client::client::wire::{
     CompareRequest, OpReport, OpRequest, Operand, RelationName, TargetName, TxnRequest,
 };
 use kuberaft_client::client::{ClientError, ClusterClient};
-use kuberaft_client::types::{Condition, IdempotencyKey};
 use kuberaft_node::service::TXN_OPS_MAX;
+use kuberaft_types::{Condition, IdempotencyKey};
 
 use super::Written;
 use super::source::SourceKey;

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use kuberaft_client::client::wire::{GetRequest, KeyEntry, OpReport, OpRequest, Text, TxnRequest};
 use kuberaft_client::client::{ClientError, ClusterClient};
-use kuberaft_client::types::IdempotencyKey;
+use kuberaft_types::IdempotencyKey;
 use kuberaft_types::internal::on_one_line;
 use serde::Serialize;
 

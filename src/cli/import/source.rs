@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use kuberaft_client::client::wire::{OpRequest, PutRequest, Text};
 use kuberaft_client::input;
 use kuberaft_client::input::{JsonRecord, JsonRecordError, JsonRecords};
-use kuberaft_client::types::LeaseId;
+use kuberaft_types::LeaseId;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;

@@ -11,7 +11,6 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kuberaft_client::types::{ClusterId, LogIndex, Name, NodeId};
 use kuberaft_core::membership::InitialMember;
 use kuberaft_replica::storage::Marker;
 use kuberaft_server::config::{GivenPeerTls, InitialCluster, PeerTlsFlags};
@@ -19,6 +18,7 @@ use kuberaft_server::lifecycle::kept_secret;
 use kuberaft_server::recovery::{
     Majority, PeerPods, PeerSources, Presence, Recovery, RecoveryOutcome, RecoveryTarget, survey,
 };
+use kuberaft_types::{ClusterId, LogIndex, Name, NodeId};
 use report::RecoveryReport;
 pub(super) use restore::{RestoreReleaseFlags, restore_release};
 

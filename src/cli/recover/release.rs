@@ -3,9 +3,9 @@
 //! Each step that cannot be undone is recorded on the StatefulSet first, so running the command again resumes it.
 
 use futures_util::future::join_all;
-use kuberaft_client::types::ClusterId;
 use kuberaft_core::membership::latch::Latch;
 use kuberaft_server::k8s::{KubeError, LatchMap, RecoveryAdmin, RecoveryRecord, RecoveryStepError, Release};
+use kuberaft_types::ClusterId;
 
 use super::super::forwarding::find;
 use super::super::{CliError, print};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use kuberaft_client::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
 use kuberaft_replica::storage::Place;
 use kuberaft_server::recovery::{Majority, Presence, Recovery};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
 use serde::Serialize;
 
 use super::super::place::{LatchBefore, LatchReport};

@@ -5,11 +5,11 @@
 
 use clap::Args;
 use futures_util::future::join_all;
-use kuberaft_client::types::{ClusterId, Revision};
 use kuberaft_core::membership::latch::Latch;
 use kuberaft_server::k8s::{
     LatchMap, RecoveryAdmin, RecoveryStepError, Release, RestorePod, RestoreRecord, RestoreStage,
 };
+use kuberaft_types::{ClusterId, Revision};
 use serde::Deserialize;
 
 use super::super::client::block_on;

@@ -1,6 +1,6 @@
 //! What the volumes of a release hold, and which of them a recovery continues with.
 
-use kuberaft_client::types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, NodeId, Revision};
 use serde::Deserialize;
 
 /// Parts of the errors by which `recover` says that a directory holds no member's data.
@@ -108,7 +108,7 @@ pub(super) fn choose(
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_client::types::{LogIndex, Term};
+    use kuberaft_types::{LogIndex, Term};
 
     use super::*;
 

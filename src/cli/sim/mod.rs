@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use kuberaft_plant::Planted;
 use kuberaft_runtime::transport;
 use kuberaft_server::config::Span;
 use kuberaft_sim::faults::FaultKind;
@@ -16,7 +17,6 @@ use kuberaft_sim::lies::WireCodec;
 use kuberaft_sim::mix::Mix;
 use kuberaft_sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
 use kuberaft_sim::{run_archive, run_damage, run_follow, run_kubernetes, run_mixed, run_sick};
-use kuberaft_types::internal::Planted;
 
 use super::list::{CommaSeparated, list};
 use super::{CliError, file, plant, print};
@@ -126,7 +126,8 @@ fn parse_planting(text: &str) -> Result<Planting, String> {
     if Planted::POSSIBLE && text == "all" {
         return Ok(Planting::All);
     }
-    plant::parse_planted(text)
+    plant::parse_plant(text)
+        .map(Planted::new)
         .map(Planting::One)
         .map_err(|error| error + if Planted::POSSIBLE { ", or all" } else { "" })
 }
@@ -352,7 +353,7 @@ fn explain(plan: RunPlan, failure: RunFailure) -> String {
 fn command(plan: &RunPlan) -> String {
     let RunPlan { seed, nodes, planted, .. } = plan;
     let mut command = format!("kuberaft sim --replay {seed} --nodes {nodes}{}", command_options(plan));
-    if let Some((_, name, _)) = Planted::all().find(|(bug, ..)| bug == planted) {
+    if let Some(name) = planted.get().map(kuberaft_plant::Plant::name) {
         let _ = write!(command, " --plant {name}");
     }
     command
@@ -379,7 +380,7 @@ fn command_options(plan: &RunPlan) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
-    use kuberaft_types::internal::Plant;
+    use kuberaft_plant::Plant;
 
     use super::*;
 

@@ -22,13 +22,15 @@ pub(super) fn hunt_all(args: &Sim) -> Result<(), CliError> {
     let started = Instant::now();
     let mut rows = String::new();
     let mut missed = Vec::new();
-    for (planted, name, what) in Planted::all() {
+    for &plant in kuberaft_plant::Plant::ALL {
+        let planted = Planted::new(plant);
+        let name = plant.name();
         let plan = |seed| RunPlan { planted, ..args.plan(seed) };
         let hunts: Vec<Hunt> = starts(args).map(|start| hunt(start, SEEDS_MOST, args.jobs(), plan)).collect();
         if hunts.iter().any(|hunt| hunt.failure.is_none()) {
             missed.push(name);
         }
-        let row = row(name, what, &hunts);
+        let row = row(name, plant.describe(), &hunts);
         print::text(&format!("{:>6.0} s  {row}\n", started.elapsed().as_secs_f64()))?;
         let _ = writeln!(rows, "{row}");
     }
@@ -93,7 +95,7 @@ fn page(args: &Sim, rows: &str, verdict: &str) -> String {
         "# Planted bugs\n\n\
          A clean simulator run means something only if the simulator can find real bugs. The cargo feature `planted-bugs`, which \
          is off in a normal build, swaps each `rules/sound.rs` of `raft`, `kv`, `storage/state` and `storage/wal` for the `planted.rs` next to \
-         it, where each bug breaks one rule. The calling code is the production code. `crates/types/src/plant.rs` lists all \
+         it, where each bug breaks one rule. The calling code is the production code. `crates/plant/src/lib.rs` lists all \
          bugs, including a few outside those files. These commands write this page:\n\n\
          ```console\n\
          $ cargo build --release --features planted-bugs\n\

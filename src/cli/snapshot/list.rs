@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::Args;
 use kuberaft_archiver::{Shelf, ShelfStore};
 use kuberaft_backup::{Inventory, ListedBackup, LogReach, inventory};
-use kuberaft_client::types::Revision;
 use kuberaft_replica::parts::snapshot::file::About;
+use kuberaft_types::Revision;
 use serde::Serialize;
 
 use super::super::client::block_on;

@@ -14,11 +14,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kuberaft_archiver::{ArchiveNotice, ArchiveObserver, Restorable, open_either, resolve};
 use kuberaft_backup::{OpenBackup, Restoration, RestoreError, Restored, as_backup, verify_state};
-use kuberaft_client::types::{ClusterId, Name, Revision};
 use kuberaft_core::membership::LONG_REVISION;
 use kuberaft_replica::parts::snapshot::file::{About, Totals};
 use kuberaft_replica::storage::{abandon_restore, is_empty};
 use kuberaft_types::internal::{Column, Table};
+use kuberaft_types::{ClusterId, Name, Revision};
 use serde::Serialize;
 
 pub(super) use self::archive::{ArchiveFlags, archive};

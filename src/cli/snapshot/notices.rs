@@ -7,8 +7,8 @@ use std::sync::Arc;
 use indicatif::{HumanBytes, ProgressBar};
 use kuberaft_archiver::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
 use kuberaft_backup::{ArchiverEvent, Backup, RestoreNotice, rfc3339};
-use kuberaft_client::types::Revision;
 use kuberaft_node::service::ServiceSettings;
+use kuberaft_types::Revision;
 
 use super::super::client::warn_of_silence;
 use super::super::output::utc;

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use kuberaft_archiver::{ReadError, StoredState};
 use kuberaft_backup::{Keyring, RestoreGoal, RestorePoint};
-use kuberaft_client::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use super::super::CliError;
 use super::super::client::block_on;

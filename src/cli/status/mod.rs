@@ -12,9 +12,9 @@ use indicatif::{BinaryBytes, HumanCount};
 use kuberaft_client::client::internal::{QuotaUsage, StatusExtras, full_status};
 use kuberaft_client::client::{Client, ClientError, Endpoint, StatusReport};
 use kuberaft_client::tls::Connector;
-use kuberaft_client::types::ClusterId;
 use kuberaft_server::config::Span;
 use kuberaft_server::k8s::{RolloutProgress, StatefulSetRollout};
+use kuberaft_types::ClusterId;
 use kuberaft_types::internal::{Column, Finding, Severity, Table};
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -426,7 +426,7 @@ fn row(answer: &EndpointStatus, status: &StatusReport) -> [String; 8] {
 mod tests {
     use kuberaft_client::client::internal::RollbackReport;
     use kuberaft_client::client::wire::MemberReport;
-    use kuberaft_client::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
+    use kuberaft_types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 
     use super::*;
 

@@ -43,7 +43,7 @@ impl Cluster {
                 .iter()
                 .map(|status| status.feature_level)
                 .min()?
-                .min(kuberaft_client::types::FeatureLevel(7));
+                .min(kuberaft_types::FeatureLevel(7));
             // A member that does not run holds the level back.
             let is_whole = statuses.iter().all(|status| status.voters.len() == statuses.len());
             let is_raised = statuses.iter().all(|status| status.cluster_feature_level >= level);

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_client::metrics::Metrics;
-use kuberaft_client::types::{ClusterId, LogIndex, NodeId};
 use kuberaft_core::membership::{
     AdminFuture, AdminRequest, Administrator, Bootstrap, BootstrapRecord, Entrance, Formed, InitialCluster,
     InitialMember, JoinPolicy, Local, RemovedBy, Standing,
@@ -17,6 +16,7 @@ use kuberaft_runtime::transport::{
     BootstrapStore, Neighbours, OnLost, PeerDirectory, PeerService, Peers, PeersContext, ReplicaPort,
     Resolver, StoreError, TransportSettings,
 };
+use kuberaft_types::{ClusterId, LogIndex, NodeId};
 use tokio::sync::oneshot;
 
 use super::{Node, runtime};

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_client::client::{Client, ClientError, Consistency, WriteOutcome};
-use kuberaft_client::types::{Condition, Instant, Revision};
 use kuberaft_sim::linearizability;
 use kuberaft_sim::linearizability::{Call, CallOutcome, Operation, Returned};
+use kuberaft_types::{Condition, Instant, Revision};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_client::client::{Client, ClientError, Consistency, GetResult, PutResult, StatusReport};
 use kuberaft_client::tls::Connector;
-use kuberaft_client::types::Condition;
+use kuberaft_types::Condition;
 use rustix::process::Signal;
 use socket2::{Domain, Socket, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{fs, thread};
 
 use kuberaft_client::client::Consistency;
-use kuberaft_client::types::{ClusterId, Condition, Revision};
 use kuberaft_node::etcd::etcdserverpb::watch_client::WatchClient;
 use kuberaft_node::etcd::etcdserverpb::watch_request::RequestUnion;
 use kuberaft_node::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use kuberaft_types::{ClusterId, Condition, Revision};
 use serde_json::Value;
 use tokio_stream::StreamExt;
 

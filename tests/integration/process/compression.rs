@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kuberaft_client::client::Consistency;
-use kuberaft_client::types::FeatureLevel;
 use kuberaft_core::consensus::FEATURE_LEVEL;
+use kuberaft_types::FeatureLevel;
 use serde_json::{Value, json};
 
 use super::archive::{archived, archiver};

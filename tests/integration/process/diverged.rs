@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kuberaft_client::types::IoId;
 use kuberaft_core::kv::{Row, StateRecord};
 use kuberaft_raft::AppendEntries;
 use kuberaft_replica::parts::recovery::{StoredReplica, survivor};
@@ -12,6 +11,7 @@ use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::state::StagingArea;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir, NewData, Remake};
+use kuberaft_types::IoId;
 
 use crate::harness::{Cluster, Node, until};
 

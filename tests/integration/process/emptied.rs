@@ -3,7 +3,7 @@
 use std::fs;
 
 use kuberaft_client::client::ClientError;
-use kuberaft_client::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 
 use crate::harness::{Cluster, Load, Node, Plan, until};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use kuberaft_client::types::Condition;
+use kuberaft_types::Condition;
 
 use crate::harness::{Cluster, Load, Node, Plan, can_trace, report, traced, until};
 

@@ -5,13 +5,13 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use kuberaft_client::types::{ClusterId, LeaseId, LogIndex, LogPosition, Revision, RowRevision, Term};
 use kuberaft_core::kv::{Row, StateRecord};
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::space::free_bytes;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStagingArea, SledStore, StagingArea};
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir, StorageError};
+use kuberaft_types::{ClusterId, LeaseId, LogIndex, LogPosition, Revision, RowRevision, Term};
 
 use crate::harness::{Cluster, Folder, noise, report, until};
 

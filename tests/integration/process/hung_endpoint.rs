@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_client::client::ClusterClient;
 use kuberaft_client::client::wire::Text;
-use kuberaft_client::types::{Condition, Revision};
+use kuberaft_types::{Condition, Revision};
 use rustix::process::Signal;
 
 use crate::harness::{Cluster, Folder, Port, Process, Watch, program, runtime, succeed, until};

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use crate::harness::{Cluster, History, Load, Plan, is_quick, median, now, report, until};
 
-fn show(history: &History, moments: &[kuberaft_client::types::Instant], what: &str) {
+fn show(history: &History, moments: &[kuberaft_types::Instant], what: &str) {
     let gaps = history.write_gaps(moments);
     let shown: Vec<_> = gaps.iter().map(Duration::as_millis).collect();
     report(format!(

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use kuberaft_client::client::wire::{ChangeEntry, OpRequest, PutRequest, Text, TxnRequest};
 use kuberaft_client::client::{ClientError, ClusterClient, Consistency, Listing};
-use kuberaft_client::types::{Condition, IdempotencyKey, Revision};
+use kuberaft_types::{Condition, IdempotencyKey, Revision};
 use rustix::process::Signal;
 
 use crate::harness::{Cluster, PATIENCE, Process, program, runtime, until};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use kuberaft_client::client;
 use kuberaft_client::client::{ClientError, Consistency, named, parse_put, put_request};
-use kuberaft_client::types::{Condition, IdempotencyKey};
+use kuberaft_types::{Condition, IdempotencyKey};
 
 use crate::harness::{Cluster, Node, PATIENCE, runtime, until};
 

@@ -5,11 +5,11 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use kuberaft_client::types::{IoId, LogIndex, LogTime};
 use kuberaft_raft::{AppendEntries, Entry, Payload};
 use kuberaft_replica::storage::DataDir;
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::wal::Options;
+use kuberaft_types::{IoId, LogIndex, LogTime};
 
 use crate::harness::{Cluster, fail, succeed};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kuberaft_client::types::{ClusterId, LogIndex, NodeId};
 use kuberaft_raft::{Configuration, Member};
 use kuberaft_runtime::transport::{OnLost, Peers, Resolver};
+use kuberaft_types::{ClusterId, LogIndex, NodeId};
 
 use crate::harness::{Cluster, Node, exchange, impersonate, local, peers_context, runtime, until};
 

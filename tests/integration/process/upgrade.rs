@@ -3,8 +3,8 @@
 use std::env;
 use std::process::Command;
 
-use kuberaft_client::types::FeatureLevel;
 use kuberaft_core::consensus::FEATURE_LEVEL;
+use kuberaft_types::FeatureLevel;
 
 use super::access::{check_tenants, declare_tenants};
 use super::archive::{archived, archiver, start_archiver_at};

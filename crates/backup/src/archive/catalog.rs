@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use super::entry_id::EntryId;
 use super::object::LogObject;

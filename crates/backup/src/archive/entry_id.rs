@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use crc32c::{crc32c, crc32c_append};
 use kuberaft_raft::{Entry, Payload};
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::{LogIndex, LogTime, Term};
+use kuberaft_types::{LogIndex, LogTime, Term};
 
 /// An index, and checksums of the entry there.
 ///

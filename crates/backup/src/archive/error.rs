@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use kuberaft_core::wall_time::WallTime;
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use super::ports::StoreFailure;
 use crate::calendar::{rfc3339, utc};

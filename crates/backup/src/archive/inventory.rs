@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::{ClusterId, LogIndex, Revision};
+use kuberaft_types::{ClusterId, LogIndex, Revision};
 
 use super::catalog::{Base, Item};
 use super::object::LogObject;

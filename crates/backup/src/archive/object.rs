@@ -19,7 +19,7 @@ use bytes::Bytes;
 use kuberaft_core::wall_time::{ClockPeriod, WallTime};
 use kuberaft_raft::NUMBER_MAX;
 use kuberaft_replica::parts::archive::{ArchiveError, ArchivePage};
-use kuberaft_types::types::{ClusterId, LogIndex, Revision};
+use kuberaft_types::{ClusterId, LogIndex, Revision};
 
 use super::entry_id::EntryId;
 

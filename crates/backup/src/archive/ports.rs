@@ -11,7 +11,7 @@ use futures_util::stream::LocalBoxStream;
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::{ArchivePage, Replay, ReplayGoal};
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::{ClusterId, LogIndex};
+use kuberaft_types::{ClusterId, LogIndex};
 
 /// The cause of a failure, for a message.
 pub type FailureCause = Arc<dyn Error + Send + Sync>;

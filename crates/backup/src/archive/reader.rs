@@ -10,7 +10,7 @@ use futures_util::stream::{self, FuturesOrdered};
 use futures_util::{FutureExt, StreamExt};
 use kuberaft_replica::parts::archive::{ArchiveError, ArchivePage};
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::{ClusterId, LogIndex};
+use kuberaft_types::{ClusterId, LogIndex};
 
 use super::catalog::{Catalog, Item, ItemState, Soundness};
 use super::entry_id::EntryId;

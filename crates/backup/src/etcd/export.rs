@@ -7,7 +7,7 @@ use crc32c::crc32c_append;
 use kuberaft_core::kv::access::{Access, Role, User};
 use kuberaft_core::kv::{LeaseRecord, OwnerRecord, Row, StateRecord, View, whole_records};
 use kuberaft_replica::parts::snapshot::file::Save;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use ring::digest::{Context, SHA256};
@@ -222,7 +222,7 @@ fn role((name, role): (&String, &Role)) -> Item {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{LeaseId, RowRevision};
+    use kuberaft_types::{LeaseId, RowRevision};
 
     use super::*;
 

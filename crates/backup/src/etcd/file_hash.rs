@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crc32c::crc32c_append;
 use kuberaft_replica::parts::snapshot::file::FileError;
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 use prost::Message;
 use ring::digest::{SHA256, digest};
 

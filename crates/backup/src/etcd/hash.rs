@@ -3,7 +3,7 @@
 
 use crc32c::crc32c_append;
 use kuberaft_core::kv::{Keys, RangeRequest, RevisionError, Row, RowChange, View};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::export::hash_row;
 use super::schema::{KEY_BUCKET, revision_key};

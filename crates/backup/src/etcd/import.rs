@@ -14,7 +14,7 @@ use kuberaft_raft::{Configuration, Snapshot};
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_replica::parts::snapshot::file::{About, FileError, Save};
 use kuberaft_replica::storage::state::Scratch;
-use kuberaft_types::types::{
+use kuberaft_types::{
     ClusterId, FeatureLevel, LeaseId, LogIndex, LogPosition, LogTime, NodeId, Revision, RowRevision, Session,
     Term,
 };

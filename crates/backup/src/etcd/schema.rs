@@ -1,6 +1,6 @@
 //! The buckets and keys of etcd's database that are both read and written.
 
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 
 /// The bucket of all rows, by revision. etcd's hash of the store begins with this name.
 pub const KEY_BUCKET: &[u8] = b"key";

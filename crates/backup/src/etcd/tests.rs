@@ -4,7 +4,7 @@ use std::io::Read as _;
 
 use kuberaft_core::kv::{Action, Condition, Keys, RangeRequest, Row, Store, Txn};
 use kuberaft_replica::parts::snapshot::file::SnapshotReader;
-use kuberaft_types::types::{LogIndex, LogTime, Revision};
+use kuberaft_types::{LogIndex, LogTime, Revision};
 
 use super::hash::{etcd_compaction_hash, etcd_hash};
 use super::import::EtcdSnapshot;

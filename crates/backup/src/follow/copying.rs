@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select, try_join_all};
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowStep, is_provisional};
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 
 use super::pacing::BRIEF_HASH_BYTES;
 use super::ports::{FollowHost, FollowSource, SourceHash};

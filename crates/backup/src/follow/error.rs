@@ -2,7 +2,7 @@
 
 use kuberaft_core::kv::TxnError;
 use kuberaft_core::kv::follow::FollowFault;
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 /// Only after [`FollowError::Lost`] may a forwarded write have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,7 @@
 //! A fence is a `CORRUPT` alarm, whose member ID is made of the follower's ID and the epoch. So a late request to lift the fence of an
 //! aborted promotion cannot lift that of the next one, a late request to raise it can be recognized, and two followers see each other.
 
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 const EPOCH_MASK: u64 = (1 << 24) - 1;
 

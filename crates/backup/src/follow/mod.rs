@@ -17,7 +17,7 @@ mod routing;
 mod succession;
 
 use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowStep, SourceLink};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 pub use self::error::FollowError;
 pub use self::leader::lead;

@@ -6,7 +6,7 @@ use futures_util::stream::BoxStream;
 use kuberaft_core::kv::access::Access;
 use kuberaft_core::kv::follow::{FollowChange, FollowState, MirroredRevision};
 use kuberaft_core::kv::{AbridgedRevision, View};
-use kuberaft_types::types::{ClusterId, LeaseId, Revision};
+use kuberaft_types::{ClusterId, LeaseId, Revision};
 
 use super::{FollowBug, FollowError, FollowTask};
 

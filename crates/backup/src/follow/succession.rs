@@ -5,7 +5,7 @@
 //! a primary that is still away.
 
 use kuberaft_core::kv::follow::{FollowChange, FollowPhase, FollowState, SourceLink};
-use kuberaft_types::types::{ClusterId, Revision};
+use kuberaft_types::{ClusterId, Revision};
 
 use super::fence::fence_id;
 use super::ports::{FollowHost, FollowSource};

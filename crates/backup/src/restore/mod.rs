@@ -17,7 +17,7 @@ use kuberaft_raft::Snapshot;
 use kuberaft_replica::parts::snapshot::file::{About, SnapshotReader, Totals};
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{AuditRecord, Cause, Checkpoint, Lock, NewData, Place, Remake};
-use kuberaft_types::types::{ClusterId, LogPosition, NodeId, Revision};
+use kuberaft_types::{ClusterId, LogPosition, NodeId, Revision};
 
 use self::error::RestoreError;
 use self::ownership::Ownership;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use kuberaft_replica::storage::{Invocation, Lock, Marker};
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use super::ownership::Ownership;
 use super::{ClaimedDirectory, RestoreError};

@@ -6,7 +6,7 @@ use kuberaft_core::membership::Refounding;
 use kuberaft_core::wall_time::{ClockReading, TIME_LEVEL, WallTime};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::state::StagingArea;
-use kuberaft_types::types::{LogIndex, LogTime, Revision};
+use kuberaft_types::{LogIndex, LogTime, Revision};
 
 /// The state that a new cluster is made of.
 #[derive(Clone, Copy)]

@@ -8,7 +8,7 @@ use kuberaft_replica::parts::recovery::Survivor;
 use kuberaft_replica::storage::state::StagingArea;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{AuditRecord, Cause, Lock, NewData, Place, Remake};
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use super::error::RestoreError;
 use super::ownership::Ownership;

@@ -10,7 +10,7 @@ use hyper::{HeaderMap, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuberaft_client::metrics::Metrics;
 use kuberaft_client::tls::{Acceptor, ClientPortSettings, ConnectorSettings, IdentitySettings, Port};
-use kuberaft_types::types::Address;
+use kuberaft_types::Address;
 use rcgen::generate_simple_self_signed;
 use tempfile::TempDir;
 use tokio::net::TcpListener;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kuberaft_client::store::{Entry, ErrorKind, Status, put};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::time::{Instant, timeout};
 
 use super::App;

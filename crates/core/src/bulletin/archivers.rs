@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use super::is_plausible;

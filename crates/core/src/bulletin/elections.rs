@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_types::types::Term;
+use kuberaft_types::Term;
 use serde::{Deserialize, Serialize};
 
 /// Elections that are kept in full. Each is two series of metrics at every member.

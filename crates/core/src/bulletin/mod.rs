@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use kuberaft_raft::Configuration;
 use kuberaft_raft::internal::{ElectionCause, Succession};
-use kuberaft_types::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
+use kuberaft_types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use self::archivers::Archivers;

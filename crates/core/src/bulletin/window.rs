@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::FEATURE_LEVEL;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kuberaft_raft::Configuration;
 use kuberaft_types::internal::{Finding, HealthReport, Severity};
-use kuberaft_types::types::{NodeId, Term};
+use kuberaft_types::{NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{FindingCode, naming};

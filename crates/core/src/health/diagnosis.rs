@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use super::series::WINDOW;
 use super::vitals::{Ailment, Stage, Vitals};

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use kuberaft_plant::{Plant, Planted};
 use kuberaft_raft::internal::LeaderRank;
-use kuberaft_types::internal::{Planted, StatePlant};
-use kuberaft_types::types::{Instant, NodeId};
+use kuberaft_types::{Instant, NodeId};
 
 use super::diagnosis::{Comparison, SLOW_FACTOR};
 use super::monitor::MonitorInput;
@@ -55,7 +55,7 @@ impl HandOverPolicy {
         let needs_proof = !ailment.is_stall() && !members.own.is_stateless;
         let is_paused = needs_proof
             && !self.pause.allows_health_transfer(now)
-            && !StatePlant::TransfersWithoutPause.is_in(planted);
+            && !planted.is(Plant::TransfersWithoutPause);
         if is_paused || self.attempts.is_some_and(|attempts| now < attempts.next_at) {
             return None;
         }
@@ -103,7 +103,7 @@ fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Plant
         None => theirs.ailment.is_none() && !theirs.has_symptoms,
     };
     let in_touch = members.others.iter().filter(|(id, _)| input.in_touch.contains(id));
-    if StatePlant::HandOverToSick.is_in(planted) {
+    if planted.is(Plant::HandOverToSick) {
         return in_touch.map(|(id, _)| *id).collect();
     }
     // Behind this leader's bad network, or without its snapshots, nobody may be able to serve.

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::series::{WINDOW, millis};
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_plant::Planted;
 use kuberaft_raft::{Configuration, Settings};
-use kuberaft_types::internal::{Planted, Random};
-use kuberaft_types::types::{Instant, LogIndex, NodeId, Term};
+use kuberaft_types::internal::Random;
+use kuberaft_types::{Instant, LogIndex, NodeId, Term};
 
 use super::diagnosis::{Comparison, SLOW_FACTOR, SlowScore};
 use super::hand_over::HandOverPolicy;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use kuberaft_raft::Settings;
-use kuberaft_types::types::{Instant, NodeId, Term};
+use kuberaft_types::{Instant, NodeId, Term};
 
 use super::monitor::MonitorInput;
 use crate::supervisor::PROBE_INTERVAL;

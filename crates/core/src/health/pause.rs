@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::series::millis;

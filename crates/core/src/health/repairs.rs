@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 const DAY_MS: u64 = 86_400_000;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 pub(super) const WINDOW: Duration = Duration::from_secs(4);
 

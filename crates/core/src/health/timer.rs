@@ -3,8 +3,8 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kuberaft_types::internal::{Planted, StatePlant};
-use kuberaft_types::types::Instant;
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::Instant;
 
 /// So many bytes count as one more read, so that a disk is not slow because its reads are large.
 const BYTES_PER_READ: u64 = 256 << 10;
@@ -59,8 +59,7 @@ impl StageOperations {
 
     /// Returns a sample, and begins the next one.
     pub fn take_sample(&mut self, now: Instant, planted: Planted) -> StageSample {
-        let progressed_at =
-            if StatePlant::ListIsOneRead.is_in(planted) { Instant(0) } else { self.progressed_at };
+        let progressed_at = if planted.is(Plant::ListIsOneRead) { Instant(0) } else { self.progressed_at };
         let waiting = self.running.iter().min().map(|began| now.since(progressed_at.max(*began)));
         StageSample { waiting: waiting.unwrap_or_default(), ..std::mem::take(&mut self.sample) }
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Not;
 
-use kuberaft_types::types::{LogIndex, NodeId};
+use kuberaft_types::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::pause::TransferRecord;

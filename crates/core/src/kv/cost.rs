@@ -3,7 +3,7 @@
 //! An estimate is an upper bound and takes logarithmic time. It depends only on the replicated state, never on what a
 //! replica has swept, because apply refuses an entry by it. Changing a weight therefore needs a feature level.
 
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 
 use super::range::ranked_bytes;
 use super::{

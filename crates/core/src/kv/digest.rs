@@ -2,7 +2,7 @@
 //! platform and release, so that replicas of different builds can be compared.
 
 use bytes::BufMut;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::codec::{LEASE_BYTES, QUOTA_BYTES, encode_action, encode_lease, encode_outcome, outcome_bytes};
 use super::{Action, LeaseRecord, QuotaRecord, Remembered, StateRecord};
@@ -111,7 +111,7 @@ pub(super) fn digest_bytes(state: u64, bytes: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use kuberaft_types::types::{LeaseId, LogIndex, LogTime, RowRevision};
+    use kuberaft_types::{LeaseId, LogIndex, LogTime, RowRevision};
 
     use super::*;
     use crate::kv::{Command, Condition, IdempotencyKey, OpResult, Row, Store, Txn, TxnResult};

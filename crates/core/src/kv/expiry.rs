@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kuberaft_types::types::{Instant, LeaseId, LogIndex, NodeId, Term};
+use kuberaft_types::{Instant, LeaseId, LogIndex, NodeId, Term};
 
 use super::{Action, LeaseRecord, View};
 
@@ -275,7 +275,7 @@ impl DueLeases {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::LogTime;
+    use kuberaft_types::LogTime;
 
     use super::*;
     use crate::kv::{Command, Store};

@@ -3,7 +3,7 @@
 //! The memory quota counts by these figures, so they are the same on every member, whatever its allocator does, and changing one needs
 //! a feature level. `api/footprint_tests` measures that none is too low.
 
-use kuberaft_types::types::{FeatureLevel, LeaseId};
+use kuberaft_types::{FeatureLevel, LeaseId};
 
 use super::values::LARGE_VALUE_BYTES;
 use super::{Row, RowChange, StateRecord, View};

@@ -14,7 +14,7 @@
 //! | entry | 1 version (6), 8 bound, an entry of version 1, 3 or 5 |
 
 use bytes::{BufMut, Bytes};
-use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
+use kuberaft_types::{FeatureLevel, LogIndex, LogTime};
 
 use super::access::Principal;
 use super::limits::{USER_OUTCOMES_BYTES_FLOOR, evictable_bytes_floor};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kuberaft_types::fuzz_input::Input;
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, Term};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, Revision, Term};
 
 use super::limits::HOLDINGS_LEVEL;
 use super::outcomes::REMEMBERED_MICROS;
@@ -210,7 +210,7 @@ pub fn samples() -> Vec<Vec<u8>> {
     let leased = [1, 1, 1, 5, 7, 0, 0, 0, 6, 3, b'o', b'n', b'e', 14, 1, 0, 0, 1];
     let revocation = [1, 1, 1, 5, 1, 1, 0, 1];
     let (key, value) = (Bytes::from_static(b"key"), Bytes::from_static(b"value"));
-    let mut txn = Txn::put(key.clone(), value, kuberaft_types::types::Condition::ModRevision(Revision(2)));
+    let mut txn = Txn::put(key.clone(), value, kuberaft_types::Condition::ModRevision(Revision(2)));
     txn.failure.push(Op::Range(Box::new(RangeRequest::new(Keys::prefix(&key)))));
     txn.failure.push(Op::Txn(Box::new(txn.clone())));
     let raw = Command::from(txn).encode();

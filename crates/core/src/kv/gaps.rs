@@ -12,7 +12,7 @@
 //! The old cluster may have issued them for writes that are lost. A client that presents one holds a state that this store
 //! never had, and must list again, as after a compaction.
 
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::{Op, RevisionError, Txn, View};
 
@@ -69,7 +69,7 @@ impl View {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use kuberaft_types::types::{LogIndex, LogTime};
+    use kuberaft_types::{LogIndex, LogTime};
 
     use super::*;
     use crate::kv::{Action, Condition, Store, Txn};

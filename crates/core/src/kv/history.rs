@@ -4,7 +4,7 @@ use std::mem;
 use std::ops::{AddAssign, SubAssign};
 use std::sync::Arc;
 
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 
 use super::codec::row_bytes;
 use super::digest::digest_bytes;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
+use kuberaft_types::{FeatureLevel, LogIndex, LogTime};
 use smallvec::SmallVec;
 
 use super::access::{AccessError, Principal, User};

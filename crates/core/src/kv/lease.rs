@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_types::types::{LeaseId, LogIndex};
+use kuberaft_types::{LeaseId, LogIndex};
 
 use super::codec::{LEASE_BYTES, owner_bytes};
 use super::digest::{digest_lease, mix};

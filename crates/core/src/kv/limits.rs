@@ -1,6 +1,6 @@
 //! How many leases and idempotency outcomes a user may hold. Apply decides by these numbers, so changing one needs a feature level.
 
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 
 use super::codec::LEASE_BYTES;
 use super::outcomes::tables::PINNED_LEVEL;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, LogTime, Revision, RowRevision};
+use kuberaft_types::{FeatureLevel, LeaseId, LogIndex, LogTime, Revision, RowRevision};
 use smallvec::SmallVec;
 
 use super::access::{AccessError, Growth};

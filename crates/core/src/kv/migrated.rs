@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime, Revision, RowRevision};
+use kuberaft_types::{FeatureLevel, LogIndex, LogTime, Revision, RowRevision};
 
 use super::digest::mix;
 use super::{

@@ -49,7 +49,7 @@ pub use digest::RecordDigest;
 pub use expiry::{KnownLeader, LeaseTimer, LogProgress};
 pub use history::RowChange;
 pub use keys::Keys;
-pub use kuberaft_types::types::{Condition, IdempotencyKey, IdempotencyKeyError};
+pub use kuberaft_types::{Condition, IdempotencyKey, IdempotencyKeyError};
 pub use lease::Lease;
 pub use migrated::{MigratedState, legacy_digest};
 pub use model::Model;

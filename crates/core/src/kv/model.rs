@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 use super::codec::{LEASE_BYTES, row_bytes};
 use super::history::RowSum;

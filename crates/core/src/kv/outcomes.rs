@@ -15,7 +15,7 @@ use std::ops::{AddAssign, SubAssign};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_types::types::{LogIndex, LogTime};
+use kuberaft_types::{LogIndex, LogTime};
 
 use self::tables::PINNED;
 use super::codec::outcome_bytes;

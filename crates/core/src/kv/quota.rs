@@ -1,6 +1,6 @@
 //! Keeps the state within its quota. This is decided while entries are applied, so all replicas decide the same.
 
-use kuberaft_types::types::{FeatureLevel, LogIndex, Revision};
+use kuberaft_types::{FeatureLevel, LogIndex, Revision};
 
 use super::footprint::{FOOTPRINT_LEVEL, LEASE_BYTES};
 use super::values::LARGE_VALUE_BYTES;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 
 use super::history::first_of;
 use super::{Keys, RevisionError, Row, View};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, Revision};
 
 use super::codec::AccessDelta;
 use super::times::TimeMark;

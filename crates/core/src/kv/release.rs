@@ -1,6 +1,6 @@
 //! Frees the previous values of the compact revision.
 
-use kuberaft_types::types::{FeatureLevel, Revision};
+use kuberaft_types::{FeatureLevel, Revision};
 
 use super::{Model, Store, View};
 
@@ -49,7 +49,7 @@ impl Model {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use kuberaft_types::types::{LogIndex, LogTime, Revision};
+    use kuberaft_types::{LogIndex, LogTime, Revision};
 
     use super::*;
     use crate::kv::{Action, Condition, Keys, Op, StateRecord, Txn};

@@ -58,7 +58,7 @@ impl Relocation {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
+    use kuberaft_types::{FeatureLevel, LeaseId, LogIndex, LogTime};
 
     use super::*;
     use crate::kv::{Action, Command, Op, Txn};
@@ -76,7 +76,7 @@ mod tests {
             Action::Grant { lease: LEASE, ttl_seconds: 60 },
             txn(old.collect()),
             txn([put("recent".into(), LEASE)].into()),
-            Action::Compact(kuberaft_types::types::Revision(3)),
+            Action::Compact(kuberaft_types::Revision(3)),
         ];
         let mut store = Store::default();
         for (index, action) in (1..).zip(actions) {

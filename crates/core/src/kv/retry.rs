@@ -2,7 +2,7 @@
 //!
 //! An outcome stores no rows, so they come from the history. That changes only the response, and never the state.
 
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 
 use super::submission::{SubmitError, SubmitResult};
 use super::txn::SCANNED_MAX;
@@ -78,7 +78,7 @@ impl PastReader<'_> {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
+    use kuberaft_types::{FeatureLevel, LeaseId, LogIndex, LogTime};
 
     use super::*;
     use crate::kv::{Action, Command, IdempotencyKey, RangeRequest, RangeResult, Store};

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use kuberaft_types::types::{FeatureLevel, Revision, RowRevision, StateDigest, Term};
+use kuberaft_types::{FeatureLevel, Revision, RowRevision, StateDigest, Term};
 
 use super::digest::DIGEST_SCHEME;
 use super::{Command, StateRecord, StoreRules, View};

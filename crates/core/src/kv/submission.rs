@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime, Revision};
+use kuberaft_types::{FeatureLevel, LogIndex, LogTime, Revision};
 
 use super::access::state::DELTA_LEVEL;
 use super::access::{ACCESS_LEVEL, AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};

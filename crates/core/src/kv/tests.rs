@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 use super::digest::mix;
 use super::*;

@@ -6,7 +6,7 @@
 use std::mem;
 use std::sync::Arc;
 
-use kuberaft_types::types::{LogTime, Revision};
+use kuberaft_types::{LogTime, Revision};
 
 use super::codec::TIME_MARK_BYTES;
 use super::tree::Tree;
@@ -184,7 +184,7 @@ impl View {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::LogIndex;
+    use kuberaft_types::LogIndex;
 
     use super::*;
     use crate::kv::{Action, Condition, Txn};

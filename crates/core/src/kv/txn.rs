@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use kuberaft_types::types::{Condition, FeatureLevel, IdempotencyKey, LeaseId, LogIndex, Revision, Term};
+use kuberaft_types::{Condition, FeatureLevel, IdempotencyKey, LeaseId, LogIndex, Revision, Term};
 use smallvec::SmallVec;
 
 use super::{Keys, RangeRequest, RangeResult, RevisionError, Row};

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, Revision, RowRevision};
+use kuberaft_types::{FeatureLevel, LeaseId, LogIndex, Revision, RowRevision};
 use smallvec::SmallVec;
 
 use super::access::{InForce, TenantCount};

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use kuberaft_raft::{AdminRefusal, Change, Configuration, NewMember};
-use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId};
+use kuberaft_types::{FeatureLevel, LogIndex, NodeId};
 
 use super::{Pod, RemovedBy};
 

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kuberaft_types::types::{ClusterId, Instant, LogIndex, NodeId};
+use kuberaft_types::{ClusterId, Instant, LogIndex, NodeId};
 
 use super::formation::{
     Decision, Formed, HelloAnswer, Intent, Invitation, JoinPolicy, Local, RoundView, Standing,

@@ -1,7 +1,7 @@
 //! What makes an empty node a member: an invitation of the founder, or contact from a running cluster. Whether the sender is
 //! one that the node expects is checked before.
 
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 
 use super::bootstrap::Bootstrap;
 use super::formation::{Formed, Standing};

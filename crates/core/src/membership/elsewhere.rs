@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use super::{HelloAnswer, InitialCluster};
 

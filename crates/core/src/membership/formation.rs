@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kuberaft_raft::{AppendEntries, Configuration, Entry, HardState, Member, Payload};
-use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogTime, NodeId, Session, Term};
+use kuberaft_types::{ClusterId, IoId, LogIndex, LogTime, NodeId, Session, Term};
 use serde::{Deserialize, Serialize};
 
 use super::{InitialCluster, RemovedBy};

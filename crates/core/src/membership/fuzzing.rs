@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kuberaft_raft::{Configuration, MEMBERS_MAX, Member, NewMember};
 use kuberaft_types::fuzz_input::Input;
-use kuberaft_types::types::{LogIndex, NodeId, Session};
+use kuberaft_types::{LogIndex, NodeId, Session};
 
 use super::Reconciliation;
 use super::join::{ClusterView, JoinStep, on_join};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kuberaft_raft::{Change, Configuration, MEMBERS_MAX, NewMember};
-use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_types::{ClusterId, LogIndex, NodeId};
 
 use super::{AdminError, AdminReason, HelloAnswer, RemovedBy, Reservation};
 

@@ -1,7 +1,7 @@
 //! The latch: one record outside of the members' disks that says which cluster was formed, so that lost volumes never
 //! lead to a second one.
 
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use super::Permission;
 

@@ -1,7 +1,7 @@
 //! What a node must be like to be added, when it is told of over the network.
 
 use kuberaft_raft::NewMember;
-use kuberaft_types::types::{Address, Name, NodeId};
+use kuberaft_types::{Address, Name, NodeId};
 
 /// Why a node cannot be a member, whatever the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

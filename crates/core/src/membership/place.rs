@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_types::{ClusterId, LogIndex, NodeId};
 
 use super::{Astray, InitialCluster, Removal, Round, forgotten_by, proven_removal};
 

@@ -1,7 +1,7 @@
 //! The outcome of comparing the members with their StatefulSet.
 
 use kuberaft_raft::Change;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 /// What the leader does about its StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use kuberaft_raft::{AppendEntries, Configuration, Entry, HardState, Member, Payload};
-use kuberaft_types::types::{IoId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session, Term};
+use kuberaft_types::{IoId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session, Term};
 
 /// The term of all that the new cluster takes over. Terms start again, as the new cluster shares no message with the old
 /// one: so a term that an error raised to its ceiling does not outlive a recovery.
@@ -146,7 +146,7 @@ impl Refounding {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::FeatureLevel;
+    use kuberaft_types::FeatureLevel;
 
     use super::*;
 

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_types::{ClusterId, LogIndex, NodeId};
 
 use super::HelloAnswer;
 

@@ -7,7 +7,7 @@
 //! the learner. If that answer is lost, the node replaces the silent member of its name like any node that lost its data.
 
 use kuberaft_raft::{Change, Configuration, NewMember};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 /// The place of the future member with this id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

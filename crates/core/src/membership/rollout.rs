@@ -1,6 +1,6 @@
 //! The steps of a rollout.
 
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 /// What the leader does about pods of an old revision.
 #[derive(Clone, Debug, PartialEq, Eq)]

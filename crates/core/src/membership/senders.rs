@@ -5,7 +5,7 @@
 //! known here names counts, too, where somebody who can be trusted names it: the members' authority, by a certificate with
 //! its name, or a member that is asked at an address known here. What the sender says of itself proves nothing.
 
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use super::ContactRefused;
 

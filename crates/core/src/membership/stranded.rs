@@ -27,7 +27,7 @@ pub fn stranded(configuration: &Configuration, workload: &Workload) -> Option<St
 #[cfg(test)]
 mod tests {
     use kuberaft_raft::Member;
-    use kuberaft_types::types::NodeId;
+    use kuberaft_types::NodeId;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use kuberaft_raft::internal::Promised;
 use kuberaft_raft::{Configuration, Status};
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, NodeId, Term};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 /// One member's account of its data. On the wire it is JSON, and a later version may add fields.

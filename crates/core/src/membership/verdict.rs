@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 
 use kuberaft_raft::internal::{Caution, Promised};
-use kuberaft_types::types::{ClusterId, LogIndex, Term};
+use kuberaft_types::{ClusterId, LogIndex, Term};
 
 use super::testimony::{Lineage, LogSummary, Testimony};
 use super::{Astray, HelloAnswer, InitialCluster, Local, astray};

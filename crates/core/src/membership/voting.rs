@@ -1,7 +1,7 @@
 //! Whether a member already counts as what it was added to be.
 
 use kuberaft_raft::{Configuration, NewMember};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 /// Returns whether `id` was added to become a voter, and cannot stand in for another voter yet.
 ///

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 /// A StatefulSet, as just read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

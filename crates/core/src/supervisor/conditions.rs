@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kuberaft_types::internal::{Finding, HealthReport, Severity};
-use kuberaft_types::types::{Instant, NodeId};
+use kuberaft_types::{Instant, NodeId};
 
 use super::peers::Peers;
 use super::timers::{FLUSH_WINDOW, LASTING_AFTER, SURVEY_INTERVAL, TROUBLED_SURVEY_INTERVAL, Timer};

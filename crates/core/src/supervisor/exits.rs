@@ -9,7 +9,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use kuberaft_types::types::{Instant, LogIndex};
+use kuberaft_types::{Instant, LogIndex};
 
 use super::timers::{LEAVE_NOTICE, RENEWED_LEAVE_NOTICE, REREAD_INTERVAL, Timer};
 use super::{Action, Ending, Errand, RepairGuard, Step};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::{LogIndex, LogPosition, NodeId};
+use kuberaft_types::{LogIndex, LogPosition, NodeId};
 
 use super::peers::Peers;
 use super::timers::{

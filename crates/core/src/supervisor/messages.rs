@@ -8,7 +8,7 @@ use std::time::Duration;
 use kuberaft_raft::internal::{Advice, Succession};
 use kuberaft_raft::{Configuration, LatestTerms, PeerStatus};
 use kuberaft_types::internal::Finding;
-use kuberaft_types::types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
+use kuberaft_types::{FeatureLevel, Instant, LogIndex, NodeId, Term};
 
 use super::{DiskFault, Halt, Recovery, RepairGuard};
 use crate::bulletin::{ArchiveId, ArchivedEntries, Bulletin, ClusterFacts, Notes};

@@ -51,10 +51,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_plant::Planted;
 use kuberaft_raft::Settings;
 use kuberaft_raft::internal::Advice;
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::{Instant, LogPosition, NodeId, Term};
+use kuberaft_types::{Instant, LogPosition, NodeId, Term};
 
 pub use self::budget::{DiskBudget, DiskClaims, Recovery, RoomReading};
 use self::conditions::Conditions;
@@ -154,7 +154,7 @@ pub struct Supervisor {
 
 struct SupervisorParts {
     name: String,
-    level: kuberaft_types::types::FeatureLevel,
+    level: kuberaft_types::FeatureLevel,
     monitor: HealthMonitor,
     board: BulletinBoard,
     peers: Peers,

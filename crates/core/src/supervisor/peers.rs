@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kuberaft_types::types::{FeatureLevel, Instant, NodeId};
+use kuberaft_types::{FeatureLevel, Instant, NodeId};
 
 use super::{Measurements, PeerLink, RepairNews, Step};
 use crate::bulletin::{Bulletin, SILENCE_MAX};

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use kuberaft_types::internal::{Planted, StatePlant};
-use kuberaft_types::types::LogIndex;
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::LogIndex;
 
 use super::{Action, Ending, Errand, RepairGuard, Sacrifice, SnapshotGate, Step, SupervisorParts};
 use crate::bulletin::Finalization;
@@ -13,15 +13,15 @@ impl Sacrifice<'_> {
     /// Returns whether the cluster can spare it, or a planted bug believes so.
     pub(crate) fn is_allowed(self, planted: Planted) -> bool {
         let bug = match self {
-            Self::Clients { other: Some(_), .. } => Some(StatePlant::RelyOnUnfit),
-            Self::Leadership { successor_ms: None, .. } => Some(StatePlant::IdleSuccessor),
-            Self::Copy { .. } => Some(StatePlant::DiscardUnverified),
-            Self::Identity { .. } => Some(StatePlant::CopyReplacesAtOnce),
-            Self::Log { .. } => Some(StatePlant::DropLogForLeader),
-            Self::Entries { .. } => Some(StatePlant::DropForLowDisk),
+            Self::Clients { other: Some(_), .. } => Some(Plant::RelyOnUnfit),
+            Self::Leadership { successor_ms: None, .. } => Some(Plant::IdleSuccessor),
+            Self::Copy { .. } => Some(Plant::DiscardUnverified),
+            Self::Identity { .. } => Some(Plant::CopyReplacesAtOnce),
+            Self::Log { .. } => Some(Plant::DropLogForLeader),
+            Self::Entries { .. } => Some(Plant::DropForLowDisk),
             _ => None,
         };
-        self.can_be_spared() || bug.is_some_and(|bug| bug.is_in(planted))
+        self.can_be_spared() || bug.is_some_and(|bug| planted.is(bug))
     }
 }
 
@@ -29,37 +29,36 @@ impl SupervisorParts {
     /// Changes the actions of a finished step as the planted bug would have them.
     pub(super) fn overrule(&self, step: &mut Step<'_>) {
         let (planted, replica, storage) = (step.planted, step.replica, step.storage);
-        let is = |bug: StatePlant| bug.is_in(planted);
+        let is = |bug: Plant| planted.is(bug);
         for action in &mut step.actions {
             match action {
-                Action::Advise(advice) if is(StatePlant::DeletesWaitBehindPuts) => advice.is_needed = false,
-                Action::Advise(advice) if is(StatePlant::StatelessKeepsLog) => {
+                Action::Advise(advice) if is(Plant::DeletesWaitBehindPuts) => advice.is_needed = false,
+                Action::Advise(advice) if is(Plant::StatelessKeepsLog) => {
                     advice.drop_log_through = LogIndex(0);
                 }
-                Action::Ration(ration) if is(StatePlant::UncountedSnapshots) => {
+                Action::Ration(ration) if is(Plant::UncountedSnapshots) => {
                     ration.gate = SnapshotGate::Open;
                 }
-                Action::Publish(state) if is(StatePlant::StatelessHoldsClients) && state.is_stateless => {
+                Action::Publish(state) if is(Plant::StatelessHoldsClients) && state.is_stateless => {
                     Arc::make_mut(state).remedies.turns_clients_away = false;
                 }
                 _ => {}
             }
         }
-        if is(StatePlant::RelyOnOldState) && !self.peers.with_state().is_empty() && self.repair.is_stateless()
-        {
+        if is(Plant::RelyOnOldState) && !self.peers.with_state().is_empty() && self.repair.is_stateless() {
             step.actions.retain(|action| !matches!(action, Action::Errand(Errand::Reread(_))));
         }
-        if is(StatePlant::ExitOnStateError)
+        if is(Plant::ExitOnStateError)
             && let Some(fault) = storage.failed_state.as_ref().or(storage.intake.failure.as_ref())
         {
             step.actions.push(Action::End(Ending::DiskFailed(fault.clone())));
         }
-        if is(StatePlant::ExitWithoutState)
+        if is(Plant::ExitWithoutState)
             && let Some(hold) = self.repair.final_hold(step)
         {
             step.actions.push(Action::End(Ending::Unrepairable(hold, RepairGuard::TooFewVoters)));
         }
-        if is(StatePlant::FinalizeEarly)
+        if is(Plant::FinalizeEarly)
             && replica.leads()
             && matches!(self.state.facts.finalization, Finalization::After(_))
         {

@@ -3,7 +3,7 @@
 //! Only a leader knows what is committed. So the member makes a linearizable read every second: when one completes, the member has
 //! applied all that was committed when it began.
 
-use kuberaft_types::types::{Instant, LogIndex};
+use kuberaft_types::{Instant, LogIndex};
 
 use super::timers::{PROBE_INTERVAL, PROBE_RETRY, Timer};
 use super::{Errand, Step};

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use serde::Serialize;
 
 use super::{MemberState, ReplicaFacts};

@@ -1,6 +1,6 @@
 //! Keeps the notes and the record of repairs on the disk up to date, one write at a time.
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::timers::{STORE_RETRY, Timer, VALUE_EVENT_INTERVAL};
 use super::{Action, Errand, Step};

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuberaft_plant::{Plant, Planted};
 use kuberaft_raft::{Change, Member, NewMember};
-use kuberaft_types::internal::{Planted, StatePlant};
-use kuberaft_types::types::{LogIndex, LogPosition, NodeId};
+use kuberaft_types::{LogIndex, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::sparing::Sacrifice;
@@ -290,7 +290,7 @@ impl RepairCase<'_> {
         let is_certain = !is_own_address
             && leader.followers.contains(&self.node_id)
             && away_for + COPY_PROOF_AFTER < time.idle_for
-            && !StatePlant::CopyReplacesAtOnce.is_in(self.planted);
+            && !self.planted.is(Plant::CopyReplacesAtOnce);
         if is_certain || leader.in_touch.contains(&self.node_id) {
             return Err(RepairGuard::Running { is_certain });
         }
@@ -323,7 +323,7 @@ impl RepairCase<'_> {
     fn action(&self, leader: &Soundness, own: &Member) -> Option<RepairAction> {
         let LogSummary { configuration, configuration_index: expected, .. } = &leader.log;
         let name = configuration.member(leader.node_id)?.name.clone();
-        if self.record.successor.is_some() && StatePlant::SetAsideBeforeRemoval.is_in(self.planted) {
+        if self.record.successor.is_some() && self.planted.is(Plant::SetAsideBeforeRemoval) {
             return Some(RepairAction::SetAside { removed_by: *expected, successor: self.record.successor });
         }
         // One change does both, so the new node needs no admission, and the next damaged member sees that it must wait.

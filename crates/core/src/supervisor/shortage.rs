@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::mem::{Discriminant, discriminant};
 
-use kuberaft_types::types::{Instant, LogIndex, NodeId};
+use kuberaft_types::{Instant, LogIndex, NodeId};
 
 use super::peers::Peers;
 use super::sparing::Sacrifice;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use crate::health::{Ailment, SLOW_FACTOR};
 

@@ -13,7 +13,7 @@ use std::ops::Not;
 use std::time::Duration;
 
 use kuberaft_raft::Settings;
-use kuberaft_types::types::{Instant, LogIndex, NodeId};
+use kuberaft_types::{Instant, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::peers::Peers;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kuberaft_raft::internal::Promised;
 use kuberaft_raft::{Configuration, Member, PeerStatus};
-use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex};
+use kuberaft_types::{ClusterId, FeatureLevel, LogIndex};
 
 use super::*;
 use crate::bulletin::Bulletin;

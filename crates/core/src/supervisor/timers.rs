@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)

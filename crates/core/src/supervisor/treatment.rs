@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kuberaft_plant::{Plant, Planted};
 use kuberaft_raft::Configuration;
-use kuberaft_types::internal::{Planted, StatePlant};
-use kuberaft_types::types::{Instant, NodeId};
+use kuberaft_types::{Instant, NodeId};
 
 use super::replacement::RepairTime;
 use super::timers::{PATIENCE, PATIENCE_MAX, TREATMENT_INTERVAL};
@@ -48,7 +48,7 @@ pub enum RepairPlan {
 impl Diagnosis<'_> {
     #[must_use]
     pub fn plan(&self) -> RepairPlan {
-        let keeps_votes = self.loss == Loss::State || StatePlant::VoteAfterLostLog.is_in(self.planted);
+        let keeps_votes = self.loss == Loss::State || self.planted.is(Plant::VoteAfterLostLog);
         if !keeps_votes || self.record.successor.is_some() || self.record.is_copy {
             return RepairPlan::Replace;
         }

@@ -1,6 +1,6 @@
 //! A leader raises the cluster's feature level once all members' programs understand a higher one, and the rollback window has passed.
 
-use kuberaft_types::types::{FeatureLevel, NodeId};
+use kuberaft_types::{FeatureLevel, NodeId};
 
 use super::timers::{LEVEL_INTERVAL, Timer};
 use super::{Errand, ReplicaFacts, Step, SupervisorParts};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_types::types::{Instant, NodeId};
+use kuberaft_types::{Instant, NodeId};
 
 use super::peers::Peers;
 use super::timers::VERIFICATION_VALID_FOR;

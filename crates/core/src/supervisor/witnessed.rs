@@ -1,6 +1,6 @@
 //! A clock that stands still while its process does.
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::timers::WITNESSED_STEP_MAX;
 

@@ -15,7 +15,7 @@ mod locate;
 
 use bytes::{BufMut, Bytes};
 pub use kuberaft_types::internal::{CLOCK_TOLERANCE, WallTime};
-use kuberaft_types::types::{FeatureLevel, LogTime};
+use kuberaft_types::{FeatureLevel, LogTime};
 
 pub use self::locate::{ClockPeriod, TimeLocation, locate};
 use crate::kv::framing::{PREFIX_BYTES, TIMED};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_core::kv::access::{LoginId, LoginStamp};
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 use serde_json::json;
 
 use super::{IssuerKeys, Jws, JwtSettings, ServiceAccounts, SignedToken, TokenSigner};

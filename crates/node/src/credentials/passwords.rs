@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_runtime::time_slice::in_background;
-use kuberaft_types::types::Password;
+use kuberaft_types::Password;
 use ring::hmac;
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard, oneshot};
 use tokio::task::spawn_blocking;

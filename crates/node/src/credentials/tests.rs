@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kuberaft_core::kv::access::{LoginId, LoginStamp};
-use kuberaft_types::types::{ClusterId, Password};
+use kuberaft_types::{ClusterId, Password};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 use serde_json::{Value, json};
 use tokio::time::Instant;

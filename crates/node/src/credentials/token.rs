@@ -8,7 +8,7 @@
 //! From feature level 12 on, a dot and the ID of the login follow the payload. Successors have the same ID, so a logout ends them all.
 
 use kuberaft_core::kv::access::{LoginId, LoginStamp, SignerKey};
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 
 use super::jws::{decode, encode};

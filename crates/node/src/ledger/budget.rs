@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kuberaft_client::metrics::{Histogram, Metrics, MutexMeter};
-use kuberaft_types::types::SMALL_REQUEST_BYTES;
+use kuberaft_types::SMALL_REQUEST_BYTES;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use kuberaft_types::types::SMALL_REQUEST_BYTES;
+use kuberaft_types::SMALL_REQUEST_BYTES;
 
 use super::Holder;
 use super::table::Reserves;

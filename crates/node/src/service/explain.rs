@@ -7,8 +7,8 @@ use kuberaft_core::kv::access::{
     Need, Principal, Requirement, Right, TenantQuota, TenantUsage, requirements,
 };
 use kuberaft_core::kv::{Action, Command, Keys, Submission, View, Work};
+use kuberaft_types::LeaseId;
 use kuberaft_types::internal::shown_name;
-use kuberaft_types::types::LeaseId;
 
 fn shown_key(key: &[u8]) -> String {
     format!("\"{}\"", kuberaft_types::internal::shown_key(key))

@@ -11,8 +11,7 @@ use kuberaft_core::kv::{
 };
 use kuberaft_core::supervisor::WitnessedTime;
 use kuberaft_runtime::driver::{Handle, Refusal, RefusalReason, WriteSource};
-use kuberaft_types::types;
-use kuberaft_types::types::{Consistency, LeaseId, Revision};
+use kuberaft_types::{Consistency, LeaseId, Revision};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
@@ -400,7 +399,8 @@ async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>, was_overloaded: A
     while revision.has_changed().is_ok() {
         ticks.tick().await;
         loop {
-            let (now, status) = (time.advance(types::Instant(0).after(begin.elapsed())), replica.status());
+            let (now, status) =
+                (time.advance(kuberaft_types::Instant(0).after(begin.elapsed())), replica.status());
             let leader = KnownLeader::new(status.node_id, status.term, status.leader, status.has_quorum);
             let started = Instant::now();
             let (actions, is_behind) = {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::kv::{Row, View};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::sync::watch;
 
 use crate::ledger::{Budget, Holder, Share};
@@ -177,7 +177,7 @@ impl Drop for Hold {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{LeaseId, RowRevision};
+    use kuberaft_types::{LeaseId, RowRevision};
 
     use super::*;
     use crate::ledger::Resource;

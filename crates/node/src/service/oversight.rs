@@ -10,7 +10,7 @@ use kuberaft_core::health::{Ailment, Condition, FindingCode};
 use kuberaft_core::supervisor::{Currency, MemberState, News};
 use kuberaft_runtime::driver;
 use kuberaft_runtime::supervision::ThreadMonitor;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use tokio::sync::{mpsc, watch};
 
 use super::{ErrorCode, RequestError};

@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::access::{AccessError, Principal};
 use kuberaft_runtime::driver::WriteSource;
+use kuberaft_types::LogIndex;
 use kuberaft_types::internal::shown_name;
-use kuberaft_types::types::LogIndex;
 
 use super::{ErrorCode, RequestError};
 use crate::credentials::source_of;

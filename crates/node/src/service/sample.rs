@@ -8,7 +8,7 @@ use kuberaft_client::metrics::Metrics;
 use kuberaft_core::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
 use kuberaft_core::supervisor::MemberState;
 use kuberaft_runtime::driver::MemoryReplica;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use super::members::ListenToMember;
 use super::{

@@ -14,7 +14,7 @@ use kuberaft_core::membership::{
 use kuberaft_runtime::driver::{
     Change, Member, MemoryReplica, NewMember, Refusal, RefusalReason, ReplicaStatus, WriteOutcome,
 };
-use kuberaft_types::types::{Consistency, LogIndex, LogTime, NodeId, Revision};
+use kuberaft_types::{Consistency, LogIndex, LogTime, NodeId, Revision};
 use tokio::time::Instant;
 
 use super::*;

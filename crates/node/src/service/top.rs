@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use kuberaft_client::client::internal::{MemberLatency, TopReport};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 

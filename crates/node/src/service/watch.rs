@@ -13,7 +13,7 @@ use kuberaft_client::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use kuberaft_core::kv::access::{Need, Principal};
 use kuberaft_core::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId, lost_rights};
 use kuberaft_runtime::driver::Handle;
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 

@@ -8,7 +8,7 @@ use kuberaft_backup::follow::ports::{FollowSource, SourceChanges, SourceHash};
 use kuberaft_core::kv::access::Access;
 use kuberaft_core::kv::follow::{FollowFault, FollowState};
 use kuberaft_core::kv::{RevisionError, TxnError};
-use kuberaft_types::types::{ClusterId, LeaseId, Revision};
+use kuberaft_types::{ClusterId, LeaseId, Revision};
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 

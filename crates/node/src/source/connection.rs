@@ -12,7 +12,7 @@ use kuberaft_client::client::Endpoint;
 use kuberaft_client::tls::{Connector, PeerSecrets, Wire};
 use kuberaft_core::kv::{RevisionError, TxnError};
 use kuberaft_runtime::{Dial, open_channel};
-use kuberaft_types::types::{ClusterId, Revision};
+use kuberaft_types::{ClusterId, Revision};
 use prost::Message;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};

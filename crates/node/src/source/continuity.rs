@@ -8,7 +8,7 @@ use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::FollowSource;
 use kuberaft_core::kv::follow::FollowFault;
 use kuberaft_core::kv::{RevisionError, Row, TxnError, View};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::SourceConnection;
 use super::calls::unsigned;

@@ -21,7 +21,7 @@ use kuberaft_client::client::Endpoint;
 use kuberaft_client::client::internal::Addresses;
 use kuberaft_client::tls::ConnectorSettings;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::{ClusterId, Password};
+use kuberaft_types::{ClusterId, Password};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

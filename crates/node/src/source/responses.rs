@@ -6,7 +6,7 @@
 use bytes::{Buf, BytesMut};
 use kuberaft_core::kv::Keys;
 use kuberaft_core::kv::follow::{MirroredChange, MirroredRevision};
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 

@@ -11,7 +11,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue, TE};
 use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::SourceChanges;
 use kuberaft_core::kv::follow::{FollowFault, MirroredRevision};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use prost::Message;
 use tonic::body::Body;
 use tonic::{Code, Status};

@@ -7,7 +7,7 @@ use kuberaft_core::kv::{
     Action, Compare, CompareTarget, Keys, Op, OpResult, RangeRequest, RangeResult, Relation, Row, SortBy,
     Txn, TxnResult,
 };
-use kuberaft_types::types::{LeaseId, Revision, RowRevision};
+use kuberaft_types::{LeaseId, Revision, RowRevision};
 use tonic::Status;
 
 use super::SourceConnection;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_client::client::internal::TopClient;
 use kuberaft_core::kv::{Filter, Keys, Op, RangeRequest, SortBy, Txn, View};
+use kuberaft_types::Revision;
 use kuberaft_types::internal::{on_one_line, shown_name};
-use kuberaft_types::types::Revision;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 

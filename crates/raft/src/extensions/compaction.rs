@@ -60,7 +60,9 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role {
             for (id, progress) in &mut leader.progress {
                 progress.note_lag(now, covered, limits.trailing);
-                if node.advice.snapshot_fits.contains(id) && progress.has_lagged_for(now, LOW_DISK_PATIENCE) {
+                if node.product.advice.snapshot_fits.contains(id)
+                    && progress.has_lagged_for(now, LOW_DISK_PATIENCE)
+                {
                     // It has no room for the entries before the deletes that would make some. A snapshot skips them.
                     // It drops what it is sent without a rejection, so only its acknowledgements say where it stands.
                     progress.probe_from(progress.match_index.next(), before);
@@ -71,11 +73,11 @@ impl Raft {
             }
         }
         // These go even if a follower lacks them.
-        let doomed = node.room.disk.damaged_through.max(given_up);
+        let doomed = node.product.room.disk.damaged_through.max(given_up);
         let unwanted = limits.trailing.max(forced).min(spared).max(doomed);
         let through = node.settings.rules.may_drop_through(&node.log, node.covered, unwanted);
         let is_pressing =
-            node.is_space_low() || node.room.disk.surplus_through.max(forced).max(doomed) > before;
+            node.is_space_low() || node.product.room.disk.surplus_through.max(forced).max(doomed) > before;
         let step = if is_pressing { 1 } else { (node.settings.trailing_entries / STEPS).max(1) };
         if through.0 < before.0.saturating_add(step) {
             return;
@@ -136,7 +138,7 @@ impl Progress {
 impl Node {
     /// What may go of a log whose entries up to `covered` are not needed for a restart.
     fn drop_limits(&self, covered: LogIndex) -> DropLimits {
-        let room = &self.room.disk;
+        let room = &self.product.room.disk;
         if self.is_space_low() {
             // While deletes are still replicated, followers get them from the open segment, which stays anyway.
             let through = if self.is_reserve_spent() { covered } else { covered.min(room.closed_through) };

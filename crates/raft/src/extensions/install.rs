@@ -182,7 +182,7 @@ impl Node {
     /// The state of a snapshot is the applied one, or some later one is.
     pub(crate) fn on_applied(&mut self, index: LogIndex, out: &mut Vec<Effect>) {
         if self.log.on_applied(index) {
-            self.divergence.forget_own_states();
+            self.product.divergence.forget_own_states();
             out.push(Effect::Observe(Observation::SnapshotInstalled { index }));
         }
     }

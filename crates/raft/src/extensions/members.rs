@@ -123,7 +123,7 @@ impl Leading<'_> {
     fn check_state_stays(&self, now: Instant, next: &Configuration) -> Result<(), AdminRefusal> {
         let timeout = self.node.election_timeout();
         let has_state = |id: &NodeId| {
-            !self.node.advice.stateless.contains(id)
+            !self.node.product.advice.stateless.contains(id)
                 && self.leader.progress.get(id).is_some_and(|progress| progress.is_active(now, timeout))
         };
         let any_state = |configuration: &Configuration| configuration.members().keys().any(has_state);
@@ -158,7 +158,7 @@ impl Leading<'_> {
         // One without a state acknowledges entries, but a member that leaves may take the last state with it.
         // A promotion must go ahead, because the learner may have that state.
         let loses_voter = self.configuration().voters.keys().any(|id| !next.voters.contains_key(id));
-        let counts = |id: &&NodeId| !(loses_voter && self.node.advice.stateless.contains(id));
+        let counts = |id: &&NodeId| !(loses_voter && self.node.product.advice.stateless.contains(id));
         let (active, voters) =
             (next.voters.keys().filter(counts).filter(is_there).count(), next.voters.len());
         if rules.may_enter_joint(active, voters) {

@@ -16,7 +16,8 @@ impl Raft {
             self.node.early_retry(now).unwrap_or_else(|| self.node.draw_election_deadline(now));
         let granted = BTreeSet::from([self.node.id]);
         let role = Role::PreCandidate(PreCandidate { election_deadline, granted });
-        let why = if self.node.leaders.has_refused() { "the leader crashed" } else { "election timeout" };
+        let why =
+            if self.node.product.leaders.has_refused() { "the leader crashed" } else { "election timeout" };
         self.change_role(role, why, out);
         let request = self.node.vote_request(self.node.hard_state.term.next(), false);
         for to in self.node.other_voters() {

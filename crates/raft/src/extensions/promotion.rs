@@ -52,7 +52,7 @@ impl Leading<'_> {
             }
             let progress = self.leader.progress.get_mut(id).expect("every other member has progress");
             // A load can take minutes, so the others do not wait for it.
-            let is_held_up = self.node.is_stalled(*id) || self.node.advice.loading.contains(id);
+            let is_held_up = self.node.is_stalled(*id) || self.node.product.advice.loading.contains(id);
             let is_active = progress.is_active(now, timeout) && !is_held_up;
             if is_active && rules.is_caught_up(progress.match_index, last, earlier) {
                 progress.caught_up_since.get_or_insert(now);

@@ -9,12 +9,8 @@ use crate::{Effect, HardState, Message, Observation, Promise, Raft, Signal, Vote
 
 impl Raft {
     pub(crate) fn on_election_timeout(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if !self.node.is_voter() {
-            // Not a member, or not known to be one: it votes when asked but never starts an election.
-            self.put_off_election(now, out);
-            return;
-        }
-        if !self.node.may_campaign(now) || self.node.leaves_election_to_others() {
+        // A node that is no voter, or does not know that it is one, votes when asked but never starts an election.
+        if !self.node.is_voter() || self.node.sits_out_election(now) {
             self.put_off_election(now, out);
             return;
         }
@@ -31,6 +27,21 @@ impl Raft {
             self.start_pre_vote(now, out);
         } else {
             self.start_election(now, false, out);
+        }
+    }
+
+    /// Stays out of an election that is due.
+    fn put_off_election(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.node.note_skipped_election();
+        if self.leader().is_some() {
+            self.become_follower(now, self.node.hard_state.term, None, "the leader is silent", out);
+        }
+        let deadline = self.node.draw_election_deadline(now);
+        match &mut self.role {
+            Role::Follower(follower) => follower.election_deadline = deadline,
+            Role::PreCandidate(candidate) => candidate.election_deadline = deadline,
+            Role::Candidate(candidate) => candidate.election_deadline = deadline,
+            Role::Leader(_) => unreachable!("a leader has no election timeout"),
         }
     }
 
@@ -177,10 +188,8 @@ impl Candidate {
 
 impl Node {
     pub(crate) fn judge(&self, from: NodeId, request: &VoteRequest, leader: Option<NodeId>) -> VoteAnswer {
-        if request.term == self.hard_state.term && self.may_have_voted() {
-            return VoteAnswer::VotedForAnother;
-        }
-        self.settings.rules.answer_vote(from, request, self.hard_state, leader, self.position_to_beat())
+        let Some(last) = self.position_for_vote(request.term) else { return VoteAnswer::VotedForAnother };
+        self.settings.rules.answer_vote(from, request, self.hard_state, leader, last)
     }
 
     pub(crate) fn vote_request(&self, term: Term, transfer: bool) -> VoteRequest {

@@ -77,9 +77,9 @@ impl Following<'_> {
         let repeats_acknowledgement =
             self.follower.acknowledged.take() == Some(prev.index) && entries.is_empty();
         self.follower.session = Some(session);
-        self.node.tell_state(now, out);
+        let leader_last = entries.last().map_or(prev.index, |entry| entry.index);
+        self.node.before_append(now, leader_last, commit_index, out);
         self.note_unheard(now, unheard, out);
-        self.node.note_leader_log(now, entries.last().map_or(prev.index, |entry| entry.index), commit_index);
         // If this log holds the entry before the new ones, then by induction it equals the leader's up to there (paper, 5.3,
         // the log matching property). If not, the leader must go back. Only what this message compared is acknowledged, and
         // not the end of the log: behind it may be entries of an earlier leader that this one will replace.
@@ -158,18 +158,16 @@ impl Following<'_> {
         let Some(first) = new.first() else { return Some(known as u64) };
         // A leader that contradicts committed entries breaks Raft's promise; this node's own log is sound.
         if let Some(why) = rules.contradiction(&self.node.log, first) {
-            out.extend(self.node.ignored(now, from, why).map(Effect::Observe));
+            self.node.report_ignored(now, from, why, out);
             return None;
         }
         let first = first.index;
-        new.truncate(if self.node.is_backlogged() { 0 } else { self.node.room_for(now, &new) });
+        let allowed =
+            if self.node.is_backlogged() { 0 } else { self.node.entries_to_take(now, from, &new, out)? };
+        new.truncate(allowed);
         let taken = (known + new.len()) as u64;
         if new.is_empty() {
             return Some(taken);
-        }
-        if self.node.time_leaps(now, from, &new) {
-            out.extend(self.node.ignored(now, from, "time_leap").map(Effect::Observe));
-            return None;
         }
         // Entries are removed only where the leader has others. A message that is late and has fewer entries than this log
         // must not shorten it: those behind it may have been acknowledged and counted since then (paper, figure 2, step 3
@@ -183,7 +181,6 @@ impl Following<'_> {
             self.node.log.push(entry.clone());
         }
         self.node.append(truncate_from, new, out);
-        self.node.leaps.on_taken();
         Some(taken)
     }
 
@@ -256,7 +253,7 @@ impl Node {
     /// Whether there is no room for new entries, on the disk or in memory. The leader is answered all the same, and sends
     /// them again with a later heartbeat.
     fn asks_for_nothing(&self, now: Instant) -> bool {
-        (self.is_space_low() && !self.may_use_reserve(now)) || self.is_backlogged()
+        self.is_disk_full(now) || self.is_backlogged()
     }
 
     /// Whether so much is committed and not yet applied, or not yet durable, that the log takes no new entries: apply or

@@ -20,7 +20,7 @@ impl Raft {
         self.node.log.assert_invariants();
         self.node.proposals.assert_invariants();
         self.node.timing.assert_invariants(&self.node.settings);
-        self.node.trouble.assert_invariants(self.node.log.flushed_io(), self.node.log.last_io());
+        self.node.assert_product_invariants();
         self.node.assert_terms(self.role.name(), self.leader());
         self.node.assert_progress_of_apply();
         let (round, follows) = match &self.role {

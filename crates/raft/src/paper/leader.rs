@@ -146,10 +146,7 @@ impl Leading<'_> {
     /// a batch worth sending. During a leadership transfer, it waits for the next leader. While the own disk has a window of
     /// entries to write, it waits for the disk.
     pub(crate) fn form_batches(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if self.leader.rejects_growth(self.node, now) {
-            let frees_space = self.node.freeing_commands();
-            self.node.proposals.refuse_for_space(frees_space, out);
-        }
+        self.before_batches(now, out);
         // One client that waits for each answer never finds two batches on their way, so its write is sent at once. Many
         // clients find them: their writes gather, and share a flush on each disk. A batch that is large enough gains nothing
         // by waiting (thesis, 10.2.1 and 10.2.2).
@@ -236,9 +233,7 @@ impl Leading<'_> {
         if self.leader.has_lost_quorum(self.node, now) {
             return ControlFlow::Break("no majority answers");
         }
-        if self.node.is_space_low() {
-            self.hand_over(now, out);
-        }
+        self.before_heartbeat(now, out);
         self.start_transfers(now, out);
         self.restore_followers(now, out);
         let timeout = self.node.election_timeout();
@@ -247,7 +242,7 @@ impl Leading<'_> {
         self.start_round(now, out);
         self.advance_transfer(out);
         self.promote_learners(now, out)?;
-        self.node.tell_state(now, out);
+        self.after_heartbeat(now, out);
         ControlFlow::Continue(())
     }
 
@@ -294,7 +289,7 @@ impl Leading<'_> {
             round: self.leader.round,
             log: &self.node.log,
             settings: &self.node.settings,
-            watched: &self.node.watched,
+            watched: self.node.eager_followers(),
             told_timeout_ms: self.node.told_timeout_ms(),
         };
         (outgoing, &mut self.leader.progress)

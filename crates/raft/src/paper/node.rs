@@ -2,7 +2,6 @@
 //! committed, judge who votes.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use kuberaft_types::internal::Random;
 
@@ -13,16 +12,8 @@ use crate::extensions::reads::Reads;
 use crate::extensions::removal::RemovalNotices;
 use crate::extensions::timing::Timing;
 use crate::extensions::transfer::Handover;
-use crate::product::advice::Advice;
-use crate::product::caution::Caution;
+use crate::product::Product;
 use crate::product::commands::CommandFormat;
-use crate::product::divergence::Divergence;
-use crate::product::leap::Leaps;
-use crate::product::restoration::ReplayLoad;
-use crate::product::room::RoomState;
-use crate::product::succession::LeaderHistory;
-use crate::product::trouble::DiskHealth;
-use crate::product::wall_clock::WallClock;
 use crate::types::{Instant, LogIndex, NodeId, Term};
 use crate::{
     AppendEntries, ApplyInput, Committed, Effect, Entry, HardState, LogInput, Promise, Refusal,
@@ -48,33 +39,20 @@ pub(crate) struct Node {
     /// A transfer of leadership that this node began and whose end it waits for.
     pub(crate) handover: Option<Handover>,
     pub(crate) told: RemovalNotices,
-    pub(crate) divergence: Divergence,
     /// The latest leader known, and its term.
     pub(crate) last_leader: Option<(NodeId, Term)>,
-    pub(crate) leaders: LeaderHistory,
     /// Role and term last reported.
     pub(crate) reported: (RoleName, Term),
     /// The last entry that the state covers durably: the log up to it is not needed for a restart.
     pub(crate) covered: LogIndex,
-    pub(crate) trouble: DiskHealth,
-    pub(crate) room: RoomState,
-    pub(crate) advice: Advice,
-    /// Elections that were left to others since a leader was last known.
-    pub(crate) skipped_elections: u32,
-    pub(crate) watched: std::collections::BTreeSet<NodeId>,
-    pub(crate) replay_load: ReplayLoad,
     pub(crate) timing: Timing,
     pub(crate) quick_flushes: Quickness,
     /// Until when this node votes for nobody: it promised so to a leader, or may have before it started.
     pub(crate) no_vote_until: Instant,
-    pub(crate) lost_leader: Option<crate::product::failover::LostLeader>,
-    /// The latest term whose leader this node has ousted.
-    pub(crate) ousted_in: Option<Term>,
     /// The term as it was when this node started.
     pub(crate) started_in: Term,
-    pub(crate) leaps: Leaps,
-    pub(crate) caution: Caution,
-    pub(crate) wall_clock: WallClock,
+    /// What only kuberaft needs. Nothing in `paper` looks inside.
+    pub(crate) product: Product,
 }
 
 impl Node {
@@ -88,7 +66,7 @@ impl Node {
         commands: &'static CommandFormat,
     ) -> Result<Self, SettingsError> {
         settings.check()?;
-        let divergence = Divergence::new(recovered.applied, recovered.digest);
+        let product = Product::new(&recovered);
         let log = Log::new(recovered, settings.cache_bytes, settings.rules, commands);
         let told = RemovalNotices::new(log.configuration());
         let (covered, no_vote_until) = (log.before().index, settings.first_vote_at(now));
@@ -106,26 +84,14 @@ impl Node {
             next_read_id,
             handover: None,
             told,
-            divergence,
             last_leader: None,
-            leaders: LeaderHistory::default(),
             reported: (RoleName::Follower, hard_state.term),
             covered,
-            trouble: DiskHealth::default(),
-            room: RoomState::default(),
-            advice: Advice::default(),
-            skipped_elections: 0,
-            watched: std::collections::BTreeSet::new(),
-            replay_load: ReplayLoad::default(),
             timing,
             quick_flushes: Quickness::default(),
             no_vote_until,
-            lost_leader: None,
-            ousted_in: None,
             started_in: hard_state.term,
-            leaps: Leaps::default(),
-            caution: Caution::default(),
-            wall_clock: WallClock::default(),
+            product,
         })
     }
 
@@ -148,13 +114,6 @@ impl Node {
     /// Whether more `bytes` would wait, be uncommitted or be unapplied than may.
     pub(crate) fn is_too_much(&self, bytes: usize) -> bool {
         !self.settings.rules.may_take_write(bytes, self.settings.uncommitted_bytes_max)
-    }
-
-    /// Tells all other members the newest digests of the state, when it is time.
-    pub(crate) fn tell_state(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let configuration = self.log.configuration().map(Arc::as_ref);
-        let interval = self.settings.state_check_interval;
-        self.divergence.tell_state(now, interval, (self.id, configuration), out);
     }
 
     /// Bytes of writes that wait here, or are not yet committed or applied. A leader has `uncommitted` ones.

@@ -4,7 +4,6 @@
 //! made where the event is dispatched.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -71,21 +70,12 @@ impl Raft {
     pub fn step(&mut self, now: Instant, input: impl Into<Input>, out: &mut Vec<Effect>) {
         match input.into() {
             Input::Event(event) => self.on_event(now, event, out),
-            Input::Disk(disk) => self.on_disk_facts(now, disk, out),
-            Input::Advice(advice) => self.on_advice(now, *advice),
-            Input::Watched(watched) => self.node.watched = watched,
-            Input::Refused(peer) => self.on_refused(now, peer),
-            Input::Receiving(peer) => self.on_receiving(now, peer, out),
-            Input::WallClock(time) => self.node.wall_clock.reading = Some((now, time)),
-            Input::PreVote(is_on) => self.node.settings.pre_vote = is_on,
-            Input::Replayed { applied, dropped_through } => self.node.on_replayed(applied, dropped_through),
-            Input::Caution(caution) => self.node.heed(caution),
-            Input::ApplyAheadOfFlush => self.node.log.ahead_bytes_max = self.node.settings.window_bytes,
+            input => self.on_product_input(now, input, out),
         }
     }
 
     fn on_event(&mut self, now: Instant, mut event: Event, out: &mut Vec<Effect>) {
-        self.node.divergence.note_state(&mut event);
+        self.node.before_event(&mut event);
         match event {
             Event::Timeout => self.on_timeout(now, out),
             Event::Message { from, message } => self.on_message(now, from, message, out),
@@ -105,10 +95,7 @@ impl Raft {
                 });
             }
             Event::AppendFailed => out.push(Effect::Halt(HaltReason::DiskFailed)),
-            Event::Loaded { peer, entries } if peer == self.node.id => {
-                self.node.on_loaded_for_apply(now, entries, out);
-            }
-            Event::Loaded { peer, entries } => {
+            Event::Loaded { peer, entries } if peer != self.node.id => {
                 // Late if the leadership that asked for them has ended.
                 if let Some(mut leading) = self.leading() {
                     leading.on_loaded(peer, entries, out);
@@ -138,8 +125,9 @@ impl Raft {
             Event::SnapshotReceived { from, term, session, snapshot, staged } => {
                 self.on_snapshot_received(now, StagedSnapshot { from, term, session, snapshot, staged }, out);
             }
-            Event::SpaceLow => self.on_space_low(now, out),
-            Event::SpaceFreed => self.node.on_space_freed(out),
+            Event::Loaded { .. } | Event::SpaceLow | Event::SpaceFreed => {
+                self.on_product_event(now, event, out)
+            }
         }
         self.count_own_vote(now, out);
         self.node.write_hard_state(out);
@@ -162,7 +150,7 @@ impl Raft {
             self.node.handover.as_ref().map(|handover| handover.deadline),
             leader.and_then(|leader| leader.admin_deadline()),
             leader.and_then(|leader| leader.writes_held_until),
-            self.node.next_disk_check(),
+            self.node.product_deadline(),
         ];
         others.into_iter().flatten().fold(role, Instant::min)
     }
@@ -212,7 +200,7 @@ impl Raft {
         self.expire(now, out);
         self.node.expire_handover(now, out);
         self.lead(now, out, |leading, out| leading.expire_admin(now, out));
-        self.watch_disk(now, out);
+        self.on_product_timeout(now, out);
         self.end_holds(now, out);
         let is_due = match &self.role {
             Role::Follower(follower) => follower.election_deadline <= now,
@@ -271,9 +259,7 @@ impl Raft {
             out.push(Effect::Send { to: from, signal: Signal::Removed { index } });
             return false;
         }
-        if message.term().is_some_and(|term| self.node.term_leaps(now, from, term)) {
-            // Foreign: no correct peer's term is so far ahead.
-            out.extend(self.node.ignored(now, from, "term_leap").map(Effect::Observe));
+        if self.node.drops_message(now, from, message, out) {
             return false;
         }
         if let Some(term) = message.term().filter(|term| *term > self.node.hard_state.term) {
@@ -345,15 +331,8 @@ impl Raft {
             Message::Signal(Signal::ReadIndexRefused { id }) => self.node.reads.on_refused(id),
             Message::Signal(Signal::TimeoutNow { term }) => self.on_timeout_now(now, term, out),
             Message::Signal(Signal::Removed { index }) => self.node.on_removed(from, index, out),
-            Message::Signal(Signal::StateDigests { digests }) => {
-                let configuration = self.node.log.configuration().map(Arc::as_ref);
-                self.node.divergence.on_state_digests(from, (self.node.id, configuration), digests, out);
-            }
-            Message::Signal(Signal::LostData { term, session, match_index }) => {
-                // Late if the term has changed: its leader leads no more.
-                if term == self.node.hard_state.term {
-                    self.node.on_lost_data(session, match_index, out);
-                }
+            Message::Signal(signal @ (Signal::StateDigests { .. } | Signal::LostData { .. })) => {
+                self.node.on_product_signal(from, signal, out)
             }
         }
     }

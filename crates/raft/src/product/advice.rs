@@ -73,12 +73,12 @@ impl Raft {
         if let Some((index, configuration)) = &advice.covered_configuration {
             self.node.log.adopt_configuration(*index, configuration);
         }
-        if let Some(leader) = advice.ousted.filter(|id| self.node.advice.ousted != Some(*id)) {
+        if let Some(leader) = advice.ousted.filter(|id| self.node.product.advice.ousted != Some(*id)) {
             self.oust(now, leader);
         }
-        self.node.advice = advice;
+        self.node.product.advice = advice;
         if let Role::Leader(leader) = &mut self.role {
-            self.node.skipped_elections = 0;
+            self.node.product.skipped_elections = 0;
             leader.shorten_futile_transfer(&self.node, now);
         }
     }
@@ -87,7 +87,10 @@ impl Raft {
 impl Node {
     pub(crate) fn rank(&self, id: NodeId) -> LeaderRank {
         if id != self.id {
-            LeaderRank::of(self.advice.stateless.contains(&id), self.advice.low_peers.contains(&id))
+            LeaderRank::of(
+                self.product.advice.stateless.contains(&id),
+                self.product.advice.low_peers.contains(&id),
+            )
         } else if self.is_reserve_spent() {
             LeaderRank::FullDisk
         } else {
@@ -96,37 +99,39 @@ impl Node {
     }
 
     pub(crate) fn note_skipped_election(&mut self) {
-        self.skipped_elections = self.skipped_elections.saturating_add(1);
+        self.product.skipped_elections = self.product.skipped_elections.saturating_add(1);
     }
 
     /// Takes a leader's request to stand for election. One that is in trouble itself asks a member in trouble only if nobody better
     /// can lead.
     pub(crate) fn note_asked_by(&mut self, leader: NodeId) {
         if self.rank(self.id).min(self.rank(leader)) > LeaderRank::Able {
-            self.skipped_elections = ELECTIONS_SKIPPED;
+            self.product.skipped_elections = ELECTIONS_SKIPPED;
         }
     }
 
     pub(crate) fn is_stalled(&self, id: NodeId) -> bool {
-        self.advice.stalled.contains(&id)
+        self.product.advice.stalled.contains(&id)
     }
 
     pub(crate) fn is_leaving(&self, id: NodeId) -> bool {
-        self.advice.leaving.contains(&id)
+        self.product.advice.leaving.contains(&id)
     }
 
     pub(crate) fn is_sick(&self, id: NodeId) -> bool {
-        self.advice.sick.contains(&id)
+        self.product.advice.sick.contains(&id)
     }
 
     /// Whether this node is sick, and still gives the others time to win.
     pub(crate) fn leaves_election_to_others(&self) -> bool {
-        self.is_sick(self.id) && self.skipped_elections < ELECTIONS_SKIPPED && !self.other_voters().is_empty()
+        self.is_sick(self.id)
+            && self.product.skipped_elections < ELECTIONS_SKIPPED
+            && !self.other_voters().is_empty()
     }
 
     /// Whether a node with a low disk or without a state stands for election because no other one has won. Without a leader, nobody
     /// could delete, or get the entries that only this log has.
     pub(crate) fn is_last_resort(&self) -> bool {
-        !self.is_reserve_spent() && self.skipped_elections >= ELECTIONS_SKIPPED
+        !self.is_reserve_spent() && self.product.skipped_elections >= ELECTIONS_SKIPPED
     }
 }

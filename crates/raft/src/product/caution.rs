@@ -58,22 +58,22 @@ impl Node {
             self.hard_state = HardState { term: caution.term, voted_for: None };
             self.reported.1 = caution.term;
         }
-        self.caution = caution;
+        self.product.caution = caution;
     }
 
     /// Whether this log is at least as up to date as the entry that a peer reported as committed.
     pub(crate) fn has_reached_peers(&self) -> bool {
-        let (last, committed) = (self.log.last(), self.caution.committed);
+        let (last, committed) = (self.log.last(), self.product.caution.committed);
         (last.term, last.index) >= (committed.term, committed.index)
     }
 
     /// The position that a candidate's log must reach to get this node's vote.
     pub(crate) fn position_to_beat(&self) -> LogPosition {
-        if self.has_reached_peers() { self.log.last() } else { self.caution.committed }
+        if self.has_reached_peers() { self.log.last() } else { self.product.caution.committed }
     }
 
     /// Whether this node may have cast a vote in its current term that its disk has forgotten.
     pub(crate) fn may_have_voted(&self) -> bool {
-        self.hard_state.voted_for.is_none() && self.hard_state.term <= self.caution.term
+        self.hard_state.voted_for.is_none() && self.hard_state.term <= self.product.caution.term
     }
 }

@@ -108,7 +108,7 @@ impl Raft {
     /// Members whose states differ from this node's, as far as they have told.
     #[must_use]
     pub fn differing_members(&self) -> usize {
-        self.node.divergence.differing()
+        self.node.product.divergence.differing()
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct LostLeader {
 impl Raft {
     /// The connection to `peer` broke, and a new one was refused.
     pub(crate) fn on_refused(&mut self, now: Instant, peer: NodeId) {
-        self.node.leaders.note_refused(peer);
+        self.node.product.leaders.note_refused(peer);
         self.lose_leader(now, peer);
     }
 
@@ -33,7 +33,7 @@ impl Raft {
         // Without the first two, one follower could depose a living leader. A lease is a promise to wait.
         let is_safe = node.settings.pre_vote && node.settings.check_quorum && !node.settings.lease_reads;
         if is_safe && follower.leader == Some(peer) {
-            node.lost_leader = Some(LostLeader { term: node.hard_state.term, at: now });
+            node.product.lost_leader = Some(LostLeader { term: node.hard_state.term, at: now });
             let ahead = node.other_voters().into_iter().filter(|id| *id != peer && *id < node.id).count();
             // The first one also waits a little, until the others have noticed.
             follower.election_deadline =
@@ -48,7 +48,7 @@ impl Node {
     }
 
     fn lost_leader_at(&self) -> Option<Instant> {
-        self.lost_leader.filter(|lost| lost.term == self.hard_state.term).map(|lost| lost.at)
+        self.product.lost_leader.filter(|lost| lost.term == self.hard_state.term).map(|lost| lost.at)
     }
 
     /// Whether the leader has refused a connection since it was `heard`.

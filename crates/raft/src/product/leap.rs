@@ -82,7 +82,7 @@ impl Node {
         }
         let (timeout, own) = (self.settings.election_timeout, self.hard_state.term);
         let is_ahead = |said: Term| said.0.saturating_sub(own.0) > TERM_LEAP;
-        let terms = &mut self.leaps.terms;
+        let terms = &mut self.product.leaps.terms;
         terms.retain(|id, (said, _)| configuration.member(*id).is_some() && is_ahead(*said));
         let earlier = terms.get(&from).map(|(_, insists)| *insists);
         terms.insert(from, (term, Insists::again(earlier, now, timeout * FORGOTTEN)));
@@ -107,9 +107,10 @@ impl Node {
             return true;
         }
         let timeout = self.settings.election_timeout;
-        let earlier = self.leaps.time.filter(|(leader, _)| *leader == from).map(|(_, insists)| insists);
+        let earlier =
+            self.product.leaps.time.filter(|(leader, _)| *leader == from).map(|(_, insists)| insists);
         let insists = Insists::again(earlier, now, timeout * FORGOTTEN);
-        self.leaps.time = Some((from, insists));
+        self.product.leaps.time = Some((from, insists));
         now.since(insists.since) < timeout * INSISTS
     }
 
@@ -134,7 +135,7 @@ impl Node {
 
     /// What is reported of a message that is ignored, at most once a second.
     pub(crate) fn ignored(&mut self, now: Instant, from: NodeId, why: &'static str) -> Option<Observation> {
-        self.leaps.may_report(now).then_some(Observation::MessageIgnored { from, why })
+        self.product.leaps.may_report(now).then_some(Observation::MessageIgnored { from, why })
     }
 }
 

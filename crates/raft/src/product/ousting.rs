@@ -17,7 +17,7 @@ impl Raft {
         if follower.leader != Some(leader) {
             return;
         }
-        self.node.ousted_in = Some(self.node.hard_state.term);
+        self.node.product.ousted_in = Some(self.node.hard_state.term);
         // The timeout in force was measured over the bad link.
         self.node.follow_timeout(0);
         follower.election_deadline = follower.election_deadline.min(self.node.draw_election_deadline(now));
@@ -28,6 +28,6 @@ impl Raft {
 impl Node {
     /// Returns whether this node ignores `leader` in the current term.
     pub(crate) fn has_ousted(&self, leader: NodeId) -> bool {
-        self.advice.ousted == Some(leader) && self.ousted_in == Some(self.hard_state.term)
+        self.product.advice.ousted == Some(leader) && self.product.ousted_in == Some(self.hard_state.term)
     }
 }

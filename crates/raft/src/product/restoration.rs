@@ -56,12 +56,12 @@ impl Node {
     }
 
     pub(crate) fn is_stateless(&self) -> bool {
-        !self.log.has_state() || self.advice.stateless.contains(&self.id)
+        !self.log.has_state() || self.product.advice.stateless.contains(&self.id)
     }
 
     /// Whether committed entries leave the memory before they are applied.
     pub(crate) fn spills(&self) -> bool {
-        self.advice.holds_apply || !self.log.has_state() || self.log.is_replaying()
+        self.product.advice.holds_apply || !self.log.has_state() || self.log.is_replaying()
     }
 
     /// Whether a snapshot may replace the state although the log has all of its entries. It must lie beyond what apply has been
@@ -79,7 +79,8 @@ impl Node {
         }
         // Beyond the own commit index, this log may differ from the one that the others have applied.
         let settled = self.log.commit().min(self.log.durable());
-        let through = self.advice.drop_log_through.min(settled).min(self.room.disk.closed_through);
+        let through =
+            self.product.advice.drop_log_through.min(settled).min(self.product.room.disk.closed_through);
         self.log.skip_through(through);
         self.covered = self.covered.max(through);
         through
@@ -87,7 +88,7 @@ impl Node {
 
     /// Reads the next entries for apply from the disk, if they are no longer in memory.
     pub(crate) fn load_for_apply(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let is_free = match self.replay_load {
+        let is_free = match self.product.replay_load {
             ReplayLoad::Idle => true,
             ReplayLoad::Running => false,
             ReplayLoad::FailedAt(at) => now.since(at) >= LOAD_RETRY,
@@ -96,12 +97,13 @@ impl Node {
             let through = through.min(LogIndex(from.0 + APPLY_ENTRIES_MAX as u64 - 1));
             let bytes_max = self.settings.window_bytes;
             out.push(Effect::Log(LogInput::Load { peer: self.id, from, through, bytes_max }));
-            self.replay_load = ReplayLoad::Running;
+            self.product.replay_load = ReplayLoad::Running;
         }
     }
 
     pub(crate) fn on_loaded_for_apply(&mut self, now: Instant, entries: Vec<Entry>, out: &mut Vec<Effect>) {
-        self.replay_load = if entries.is_empty() { ReplayLoad::FailedAt(now) } else { ReplayLoad::Idle };
+        self.product.replay_load =
+            if entries.is_empty() { ReplayLoad::FailedAt(now) } else { ReplayLoad::Idle };
         if self.log.hand_out_loaded(&entries) {
             self.pass_to_apply(entries, out);
         }
@@ -116,7 +118,7 @@ impl Leading<'_> {
         let is_able = !self.node.is_stateless() && self.leader.transfer.is_none();
         let mut needs_entry = false;
         for (to, progress) in &mut self.leader.progress {
-            let is_asked = self.node.advice.awaiting_state.contains(to);
+            let is_asked = self.node.product.advice.awaiting_state.contains(to);
             let may_begin =
                 is_asked && is_able && progress.is_active(now, timeout) && !progress.gets_snapshot();
             progress.restoration = match progress.restoration {

@@ -76,7 +76,7 @@ pub(crate) struct RoomState {
 
 impl Raft {
     pub(crate) fn on_disk_facts(&mut self, now: Instant, disk: DiskFacts, out: &mut Vec<Effect>) {
-        self.node.room.disk = disk;
+        self.node.product.room.disk = disk;
         self.compact(now, out);
     }
 }
@@ -93,7 +93,7 @@ pub fn rejects_growth(raft: &Raft, now: Instant) -> bool {
 impl Leader {
     /// Whether this leader, or every majority that responds, has a low disk.
     pub(crate) fn rejects_growth(&self, node: &Node, now: Instant) -> bool {
-        let low = &node.advice.low_peers;
+        let low = &node.product.advice.low_peers;
         if node.is_space_low() || low.is_empty() {
             return node.is_space_low();
         }
@@ -109,37 +109,37 @@ impl Leader {
 impl Node {
     /// Returns the test for the commands that this leader appends while it rejects growth.
     pub(crate) fn freeing_commands(&self) -> fn(&Bytes) -> bool {
-        if self.is_reserve_spent() { |_| false } else { self.room.disk.frees_space }
+        if self.is_reserve_spent() { |_| false } else { self.product.room.disk.frees_space }
     }
 
     pub(crate) fn is_reserve_spent(&self) -> bool {
-        self.is_space_low() && self.room.disk.reserve == ReserveLeft::Spent
+        self.is_space_low() && self.product.room.disk.reserve == ReserveLeft::Spent
     }
 
     /// Takes what an append says of the leader's log: it reaches at least `last`, and is committed up to `commit_index`.
     pub(crate) fn note_leader_log(&mut self, now: Instant, last: LogIndex, commit_index: LogIndex) {
-        self.skipped_elections = 0;
+        self.product.skipped_elections = 0;
         // Only a commit ends a stall. The probe that follows this node's request for the entries does not show them.
         let is_low = self.is_space_low();
-        self.room.stalled.take_if(|(stalled_at, _)| !is_low || *stalled_at != commit_index);
+        self.product.room.stalled.take_if(|(stalled_at, _)| !is_low || *stalled_at != commit_index);
         if is_low && (last > commit_index || commit_index > self.log.last().index) {
-            self.room.stalled.get_or_insert((commit_index, now));
+            self.product.room.stalled.get_or_insert((commit_index, now));
         }
     }
 
     /// Whether this follower's disk is low, but it has some reserve left, and the leader's commit index stands still.
     pub(crate) fn may_use_reserve(&self, now: Instant) -> bool {
         let patience = self.election_timeout() * STALL_TIMEOUTS;
-        let has_stalled = self.room.stalled.is_some_and(|(_, since)| now.since(since) >= patience);
+        let has_stalled = self.product.room.stalled.is_some_and(|(_, since)| now.since(since) >= patience);
         has_stalled && !self.is_reserve_spent() && self.is_voter()
     }
 
     /// Returns how many of the leader's `entries` this follower has room for.
     pub(crate) fn room_for(&mut self, now: Instant, entries: &[Entry]) -> usize {
         let may_use_reserve = self.may_use_reserve(now);
-        let DiskFacts { reserve, frees_space, .. } = self.room.disk;
+        let DiskFacts { reserve, frees_space, .. } = self.product.room.disk;
         // A member that cannot apply needs its reserve to replay the log later.
-        let has_plenty = reserve == ReserveLeft::Ample && !self.advice.holds_apply;
+        let has_plenty = reserve == ReserveLeft::Ample && !self.product.advice.holds_apply;
         if !self.is_space_low() || (may_use_reserve && has_plenty) {
             return entries.len();
         }
@@ -147,7 +147,7 @@ impl Node {
             return 0;
         }
         let (is_needed, spare_bytes) =
-            (may_use_reserve && self.advice.is_needed, &mut self.room.disk.spare_bytes);
+            (may_use_reserve && self.product.advice.is_needed, &mut self.product.room.disk.spare_bytes);
         let fits = |entry: &&Entry| match &entry.payload {
             Payload::Command(command) if !frees_space(command) => {
                 let left = spare_bytes.checked_sub(command.len() as u64).filter(|_| is_needed);
@@ -159,7 +159,7 @@ impl Node {
         let count = entries.iter().take_while(fits).count();
         if may_use_reserve && count < entries.len() {
             // Otherwise it would ask for the same entries with every heartbeat.
-            self.room.stalled = None;
+            self.product.room.stalled = None;
         }
         count
     }

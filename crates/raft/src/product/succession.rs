@@ -82,7 +82,7 @@ impl Node {
         out: &mut Vec<Effect>,
     ) {
         let (term, timeout) = (self.hard_state.term, self.election_timeout());
-        let history = &mut self.leaders;
+        let history = &mut self.product.leaders;
         if history.latest.is_none_or(|latest| latest.term < term) {
             let previous = history.latest.map(|latest| (latest.leader, now.since(history.known_alive)));
             let cause = match previous {
@@ -115,5 +115,5 @@ impl Node {
 /// Returns how the latest leader that this node has seen came to lead.
 #[must_use]
 pub fn succession(raft: &Raft) -> Option<Succession> {
-    raft.node.leaders.latest
+    raft.node.product.leaders.latest
 }

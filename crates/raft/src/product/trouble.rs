@@ -55,8 +55,8 @@ impl Raft {
         if !self.node.disk_stalls(now) {
             return;
         }
-        if !std::mem::replace(&mut self.node.trouble.is_stall_reported, true) {
-            let since = self.node.trouble.unflushed.front().map_or(now, |(_, since)| *since);
+        if !std::mem::replace(&mut self.node.product.trouble.is_stall_reported, true) {
+            let since = self.node.product.trouble.unflushed.front().map_or(now, |(_, since)| *since);
             let micros = u64::try_from(now.since(since).as_micros()).unwrap_or(u64::MAX);
             out.push(Effect::Observe(Observation::DiskStalls { micros }));
         }
@@ -70,28 +70,13 @@ impl Raft {
         }
     }
 
-    /// Stays out of an election that is due.
-    pub(crate) fn put_off_election(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        self.node.note_skipped_election();
-        if self.leader().is_some() {
-            self.become_follower(now, self.node.hard_state.term, None, "the leader is silent", out);
-        }
-        let deadline = self.node.draw_election_deadline(now);
-        match &mut self.role {
-            Role::Follower(follower) => follower.election_deadline = deadline,
-            Role::PreCandidate(candidate) => candidate.election_deadline = deadline,
-            Role::Candidate(candidate) => candidate.election_deadline = deadline,
-            Role::Leader(_) => unreachable!("a leader has no election timeout"),
-        }
-    }
-
     /// The disk is nearly full: only entries that free space (`room`), and nothing old that is not needed for a restart.
     /// Votes and terms still fit.
     pub(crate) fn on_space_low(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        if std::mem::replace(&mut self.node.trouble.is_space_low, true) {
+        if std::mem::replace(&mut self.node.product.trouble.is_space_low, true) {
             return;
         }
-        self.node.trouble.handed_over = None;
+        self.node.product.trouble.handed_over = None;
         out.push(Effect::Observe(Observation::SpaceLow));
         self.compact(now, out);
         self.move_proposals(now, out);
@@ -105,7 +90,7 @@ impl Leading<'_> {
     /// A leader without space, or with a stalled log, asks a voter that holds its whole log to take over, another one each time,
     /// once in an election timeout. One without space pauses its writes if that is all that keeps a voter behind.
     pub(crate) fn hand_over(&mut self, now: Instant, out: &mut Vec<Effect>) {
-        let asked = self.node.trouble.handed_over;
+        let asked = self.node.product.trouble.handed_over;
         if asked.is_some_and(|(at, _)| now.since(at) < self.node.election_timeout()) {
             return;
         }
@@ -149,7 +134,7 @@ impl Leading<'_> {
             })
             .map(|(id, _)| *id)
             .collect();
-        let asked = self.node.trouble.handed_over;
+        let asked = self.node.product.trouble.handed_over;
         let next = able.iter().find(|id| asked.is_none_or(|(_, before)| **id > before));
         next.or(able.first()).copied()
     }
@@ -182,22 +167,22 @@ impl Node {
     pub(crate) fn note_appends(&mut self, now: Instant) {
         let last_io = self.log.last_io();
         if self.log.flushed_io() < last_io
-            && self.trouble.unflushed.back().is_none_or(|(known, _)| *known < last_io)
+            && self.product.trouble.unflushed.back().is_none_or(|(known, _)| *known < last_io)
         {
-            self.trouble.unflushed.push_back((last_io, now));
+            self.product.trouble.unflushed.push_back((last_io, now));
         }
     }
 
     /// Appends have become durable: a stall may be over.
     pub(crate) fn on_flushed(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let flushed = self.log.flushed_io();
-        while let Some((_, since)) = self.trouble.unflushed.pop_front_if(|(io, _)| *io <= flushed) {
+        while let Some((_, since)) = self.product.trouble.unflushed.pop_front_if(|(io, _)| *io <= flushed) {
             let took = now.since(since);
             self.timing.note_flush(took);
             self.quick_flushes.note(now, took);
         }
-        if self.trouble.is_stall_reported && !self.disk_stalls(now) {
-            self.trouble.is_stall_reported = false;
+        if self.product.trouble.is_stall_reported && !self.disk_stalls(now) {
+            self.product.trouble.is_stall_reported = false;
             out.push(Effect::Observe(Observation::DiskWorks));
         }
     }
@@ -206,7 +191,7 @@ impl Node {
     /// would cost an election, which costs more flushes.
     fn stall_deadline(&self) -> Option<Instant> {
         let timeout = self.settings.disk_stall_timeout.max(self.settings.election_timeout * 2);
-        self.trouble.unflushed.front().map(|(_, since)| since.after(timeout))
+        self.product.trouble.unflushed.front().map(|(_, since)| since.after(timeout))
     }
 
     /// Whether the oldest append has waited for too long.
@@ -216,7 +201,7 @@ impl Node {
 
     /// When to look at the disk next: once for each stall.
     pub(crate) fn next_disk_check(&self) -> Option<Instant> {
-        self.stall_deadline().filter(|_| !self.trouble.is_stall_reported)
+        self.stall_deadline().filter(|_| !self.product.trouble.is_stall_reported)
     }
 
     /// Whether this node could lead if it were elected: its disk takes appends, and its log lacks nothing that it
@@ -225,12 +210,13 @@ impl Node {
         let alone = self.other_voters().is_empty();
         // Peers refuse a term at the ceiling: only `recover` starts terms again.
         let has_term_left = self.hard_state.term.next().0 < NUMBER_MAX;
-        let is_able = alone || !(self.trouble.is_space_low || self.is_stateless()) || self.is_last_resort();
+        let is_able =
+            alone || !(self.product.trouble.is_space_low || self.is_stateless()) || self.is_last_resort();
         has_term_left && !self.disk_stalls(now) && is_able && self.has_reached_peers()
     }
 
     pub(crate) fn is_space_low(&self) -> bool {
-        self.trouble.is_space_low
+        self.product.trouble.is_space_low
     }
 
     fn lacks_only_space(&self, now: Instant) -> bool {
@@ -239,11 +225,11 @@ impl Node {
 
     /// Puts off the next attempt to hand over by an election timeout.
     pub(crate) fn note_handed_over(&mut self, now: Instant, to: NodeId) {
-        self.trouble.handed_over = Some((now, to));
+        self.product.trouble.handed_over = Some((now, to));
     }
 
     pub(crate) fn on_space_freed(&mut self, out: &mut Vec<Effect>) {
-        if std::mem::take(&mut self.trouble.is_space_low) {
+        if std::mem::take(&mut self.product.trouble.is_space_low) {
             out.push(Effect::Observe(Observation::SpaceFreed));
         }
     }
@@ -261,7 +247,7 @@ impl Node {
         let has_lost_its_end = self.started_in == term && last.index < match_index;
         // An earlier copy of the disk may be of an earlier term, and may even be longer, with entries that the leader
         // replaced. But it has rejected this leader's appends, and an acknowledgement since then would have changed the log.
-        let still_disagrees = self.trouble.rejection.is_some_and(|rejection| {
+        let still_disagrees = self.product.trouble.rejection.is_some_and(|rejection| {
             (rejection.term, rejection.last) == (term, last) && rejection.agrees_through < match_index
         });
         if has_lost_its_end || still_disagrees {
@@ -272,7 +258,7 @@ impl Node {
 
     /// Notes that this log agrees with the current leader's up to `agrees_through` at most.
     pub(crate) fn note_rejection(&mut self, agrees_through: LogIndex) {
-        self.trouble.rejection =
+        self.product.trouble.rejection =
             Some(Rejection { term: self.hard_state.term, last: self.log.last(), agrees_through });
     }
 }

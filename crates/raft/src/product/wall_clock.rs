@@ -26,7 +26,7 @@ impl Node {
         let Some(stamps) = &self.log.commands.time_stamps else { return };
         let is_understood =
             self.log.configuration().is_some_and(|members| members.feature_level >= stamps.level);
-        let clock = &mut self.wall_clock;
+        let clock = &mut self.product.wall_clock;
         if let Some((read_at, read)) = clock.reading.filter(|_| is_understood)
             && let Some(Payload::Command(first)) = batch.first_mut()
         {

@@ -7,8 +7,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_types::internal::StatePlant;
-use kuberaft_types::internal::{Plant, Planted};
+use kuberaft_plant::{Plant, Planted};
 
 use super::sound;
 use crate::extensions::lease::RoundTrip;
@@ -187,9 +186,8 @@ impl Rules {
     }
 
     pub(crate) fn continues_log(self, log: &Log, prev: LogPosition, entries: &[Entry]) -> bool {
-        let is_trusted = entries.is_empty()
-            && prev.index <= log.last().index
-            && StatePlant::NoticeUnchecked.is_in(self.planted);
+        let is_trusted =
+            entries.is_empty() && prev.index <= log.last().index && self.planted.is(Plant::NoticeUnchecked);
         SOUND.continues_log(log, prev, entries) || is_trusted
     }
 
@@ -218,7 +216,7 @@ impl Rules {
     }
 
     pub(crate) fn round_to_await(self, latest: u64, in_flight: Option<&Confirming>) -> u64 {
-        let earlier = in_flight.filter(|_| StatePlant::EarlierEchoConfirms.is_in(self.planted));
+        let earlier = in_flight.filter(|_| self.planted.is(Plant::EarlierEchoConfirms));
         earlier.map_or(SOUND.round_to_await(latest, in_flight), |reads| reads.round)
     }
 
@@ -242,8 +240,7 @@ impl Rules {
         leader: NodeId,
         asker: NodeId,
     ) -> bool {
-        SOUND.question_confirms(configuration, leader, asker)
-            || StatePlant::AnyQuestionConfirms.is_in(self.planted)
+        SOUND.question_confirms(configuration, leader, asker) || self.planted.is(Plant::AnyQuestionConfirms)
     }
 
     pub(crate) fn answers(self, answer: ReadId, question: ReadId) -> bool {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_types::internal::Planted;
+use kuberaft_plant::Planted;
 
 use crate::extensions::lease::RoundTrip;
 use crate::extensions::reads::Confirming;

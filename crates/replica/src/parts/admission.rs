@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kuberaft_core::kv::{Command, CommandError, check_decodable, decode_outline};
 use kuberaft_core::wall_time::time_of;
 use kuberaft_raft::{Entry, Event, Message, Payload, Refusal, RefusalReason, Signal, Snapshot, Unfit};
-use kuberaft_types::types::{FeatureLevel, LogIndex};
+use kuberaft_types::{FeatureLevel, LogIndex};
 
 use super::CoreOutput;
 
@@ -128,7 +128,7 @@ pub(super) fn without_unappliable(event: Event, level: FeatureLevel, out: &mut C
 mod tests {
     use kuberaft_core::kv::{Condition, Txn};
     use kuberaft_raft::{Append, Configuration};
-    use kuberaft_types::types::{LogPosition, LogTime, ProposalId, Session, Term};
+    use kuberaft_types::{LogPosition, LogTime, ProposalId, Session, Term};
 
     use super::*;
 
@@ -186,7 +186,7 @@ mod tests {
         };
         assert_eq!(check(&append(command.clone()), FeatureLevel(0)), level(1, 0));
         assert_eq!(check(&append(command), FeatureLevel(1)), Ok(()));
-        let voters = [(kuberaft_types::types::NodeId(1), kuberaft_raft::Member::default())].into();
+        let voters = [(kuberaft_types::NodeId(1), kuberaft_raft::Member::default())].into();
         let feature_level = FeatureLevel(2);
         let raised = Configuration { voters, feature_level, ..Configuration::default() };
         let (index, term) = (LogIndex(1), Term(1));

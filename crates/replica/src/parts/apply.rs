@@ -15,9 +15,7 @@ use kuberaft_core::kv::{
 };
 use kuberaft_core::wall_time::{ClockReading, time_of};
 use kuberaft_raft::{ApplyInput, Committed, Configuration, Event, Payload, Snapshot};
-use kuberaft_types::types::{
-    LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, StagedId, StateDigest,
-};
+use kuberaft_types::{LogIndex, LogPosition, LogTime, NodeId, ProposalId, Session, StagedId, StateDigest};
 
 use super::light::light_batch_time;
 use super::retention::{HistoryCut, Retention, RetentionSettings, TwoQuotas};

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kuberaft_core::kv::{ExpandedBytes, StateRecord, StoredBytes, View};
-use kuberaft_types::types::{Instant, LeaseId, LogPosition};
+use kuberaft_types::{Instant, LeaseId, LogPosition};
 
 use crate::storage::state::{CheckpointStore, DiskPressure};
 use crate::storage::{Checkpoint, StorageError, pause_after};

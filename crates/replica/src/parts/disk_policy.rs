@@ -13,7 +13,7 @@ use std::time::Duration;
 use kuberaft_core::supervisor::{DiskBudget, DiskClaims, Recovery};
 use kuberaft_raft::Event;
 use kuberaft_raft::internal::{DiskFacts, ReserveLeft};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use crate::storage::space::{Space, SpaceChange, Volume};
 

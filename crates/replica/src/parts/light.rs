@@ -2,7 +2,7 @@
 
 use kuberaft_core::kv::{Action, Command, Keys, Op, Txn, Work, command_bytes, decode_outline};
 use kuberaft_raft::{ApplyInput, Committed, Payload};
-use kuberaft_types::types::LogTime;
+use kuberaft_types::LogTime;
 
 /// More entries than this come from a busy cluster, where a thread of its own lets apply run beside the core.
 const ENTRIES_MAX: usize = 2;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kuberaft_raft::{AppendEntries, Entry, Event, HardState, LogInput, Message, Snapshot};
-use kuberaft_types::types::{IoId, LogIndex, NodeId, StagedId};
+use kuberaft_types::{IoId, LogIndex, NodeId, StagedId};
 
 use super::disk_policy::{DiskVerdict, LogExtent};
 use super::log_hold::LogHold;

@@ -7,7 +7,7 @@
 //! The members agree on the archivers' positions through their bulletins, and `disk_policy` says how much room the disk has.
 
 use kuberaft_core::bulletin::ArchivedEntries;
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use crate::storage::wal::LogSpan;
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::ReplicaLog;
 use crate::storage::files::Files;

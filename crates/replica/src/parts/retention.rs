@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use kuberaft_core::kv::{Action, MEMORY_QUOTA_LEVEL, View};
-use kuberaft_types::types::{FeatureLevel, LogTime, Revision, Term};
+use kuberaft_types::{FeatureLevel, LogTime, Revision, Term};
 
 /// Between two proposals, by the log's clock: time for the first one to be applied.
 const PROPOSAL_MICROS: u64 = 1_000_000;
@@ -245,7 +245,7 @@ mod tests {
     use bytes::Bytes;
     use kuberaft_core::kv::{Condition, QuotaRecord, StateRecord, Store, Txn};
     use kuberaft_core::wall_time::{ClockReading, WallTime};
-    use kuberaft_types::types::LogIndex;
+    use kuberaft_types::LogIndex;
 
     use super::*;
 

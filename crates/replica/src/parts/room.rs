@@ -73,7 +73,7 @@ pub fn quota_of_volume(size_bytes: u64, memory_quota_bytes: u64, settings_bytes:
 #[cfg(test)]
 mod tests {
     use kuberaft_core::kv::Condition;
-    use kuberaft_types::types::{LeaseId, Revision};
+    use kuberaft_types::{LeaseId, Revision};
 
     use super::*;
 

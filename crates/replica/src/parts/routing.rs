@@ -8,7 +8,7 @@ use kuberaft_raft::internal::{Caution, Input, settled_index};
 use kuberaft_raft::{
     AdminRefusal, ApplyInput, Effect, Event, HaltReason, LogInput, Message, Observation, Raft, Refusal,
 };
-use kuberaft_types::types::{Instant, IoId, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
+use kuberaft_types::{Instant, IoId, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
 
 use super::admission;
 use super::disk_policy::disk_facts;

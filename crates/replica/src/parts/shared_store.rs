@@ -10,7 +10,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use kuberaft_core::kv::{CompactedHistory, QuotaRecord, StateRecord, Store, View};
-use kuberaft_types::types::{FeatureLevel, LogTime, Revision};
+use kuberaft_types::{FeatureLevel, LogTime, Revision};
 
 use crate::storage::StorageError;
 use crate::storage::state::CheckpointStore;
@@ -264,7 +264,7 @@ mod tests {
     use std::path::Path;
 
     use kuberaft_core::kv::{Command, Condition, IdempotencyKey, Txn};
-    use kuberaft_types::types::LogIndex;
+    use kuberaft_types::LogIndex;
 
     use super::*;
 

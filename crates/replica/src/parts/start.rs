@@ -4,8 +4,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kuberaft_types::internal::StatePlant;
-use kuberaft_types::types::Instant;
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::Instant;
 
 use super::recovery::{RecoveredReplica, RecoveryError, StoredReplica, recover};
 use super::snapshot::{Receiving, Shelf};
@@ -82,7 +82,7 @@ pub fn start_replica<F: Files, S: CheckpointStore, W: Waiters>(
     }
     core.checkpointed = state.lock().unwrap_or_else(PoisonError::into_inner).checkpoint().applied.index;
     let settled = core.apply_ahead();
-    if !StatePlant::CheckpointAheadOfLog.is_in(core.raft().settings().rules.into()) {
+    if !Planted::from(core.raft().settings().rules).is(Plant::CheckpointAheadOfLog) {
         checkpointer.stay_behind(settled);
     }
     let mut dispatcher = Dispatcher::new(core, first_id, credits).with_lanes(lanes);

@@ -11,7 +11,7 @@ use kuberaft_raft::{
     Append, AppendEntries, ApplyInput, Committed, Configuration, Entry, Event, HardState, LogInput, Member,
     Message, Payload, Promise, Proposal, Refusal, RefusalReason, Signal, Snapshot,
 };
-use kuberaft_types::types::{
+use kuberaft_types::{
     ClusterId, Instant, IoId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Revision, Session,
     Term,
 };

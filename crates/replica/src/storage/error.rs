@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use kuberaft_core::supervisor::DiskFault;
-use kuberaft_types::types::{GroupId, LogIndex};
+use kuberaft_types::{GroupId, LogIndex};
 use rustix::process::{getegid, geteuid};
 
 use super::data_dir::Place;

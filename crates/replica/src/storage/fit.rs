@@ -48,7 +48,7 @@ pub fn check_fit(path: &Path, log: &RecoveredLog, state: &Checkpoint) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{LogIndex, LogPosition, Term};
+    use kuberaft_types::{LogIndex, LogPosition, Term};
 
     use super::*;
 

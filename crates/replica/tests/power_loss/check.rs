@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use kuberaft_core::consensus::raft_settings;
+use kuberaft_plant::Planted;
 use kuberaft_raft::{AppendEntries, Entry, HardState, Payload};
 use kuberaft_replica::parts::recovery::{RecoveredReplica, StoredReplica, recover};
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::files::OsFiles;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
 use kuberaft_replica::storage::wal;
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition, LogTime};
+use kuberaft_types::{Instant, IoId, LogIndex, LogPosition, LogTime};
 
 use super::run::{CLUSTER, Model, open};
 

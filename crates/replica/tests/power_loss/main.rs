@@ -24,7 +24,7 @@ use std::sync::{Mutex, PoisonError};
 
 use check::{Notable, check};
 use disk::{Disk, Luck};
-use kuberaft_types::internal::Planted;
+use kuberaft_plant::Planted;
 use run::{Run, run};
 
 const STEPS: usize = 120;
@@ -175,7 +175,7 @@ fn whatever_was_acknowledged_survives_power_loss() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bugs_of_the_log_are_found() {
-    use kuberaft_types::internal::Plant;
+    use kuberaft_plant::Plant;
 
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     for plant in [Plant::NoFlush, Plant::TruncationNotWritten, Plant::ResetDropsVote] {

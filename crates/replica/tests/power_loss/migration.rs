@@ -9,10 +9,10 @@ use std::path::Path;
 use std::sync::PoisonError;
 
 use flate2::read::GzDecoder;
+use kuberaft_plant::Planted;
 use kuberaft_replica::parts::recovery::{StoredReplica, survivor};
 use kuberaft_replica::storage::DataDir;
 use kuberaft_replica::storage::data_dir::OpenedData;
-use kuberaft_types::internal::Planted;
 
 use super::disk::{Disk, Luck};
 use super::recorder::{self, Operation};

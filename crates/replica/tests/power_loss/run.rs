@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use kuberaft_core::kv::{Action, Command, Condition, StateRecord, Txn};
+use kuberaft_plant::Planted;
 use kuberaft_raft::{AppendEntries, ApplyInput, Committed, Entry, HardState, LogInput, Payload};
 use kuberaft_replica::parts::snapshot::{PendingLoads, Shelf};
 use kuberaft_replica::parts::{Apply, BatchOutput, LogOutput, ReplicaLog, SharedStore};
@@ -21,8 +22,7 @@ use kuberaft_replica::storage::files::OsFiles;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStagingArea, SledStore, StagingArea};
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir, Lock, NewData, Remake};
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
+use kuberaft_types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::random::Random;
 use super::recorder;

@@ -14,8 +14,7 @@ use kuberaft_raft::{ApplyInput, Event, Refusal, RefusalReason};
 use kuberaft_replica::parts::archive::StateStamp;
 use kuberaft_replica::parts::turn::ApplyJob;
 use kuberaft_replica::parts::{Apply, ApplyError, BatchOutput, HistoryCut};
-use kuberaft_types::types;
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 
@@ -138,7 +137,7 @@ fn count_batch(changes: &[StateRecord], took: Duration, metrics: &Metrics) {
 /// Gives the retention of history its clock, and reports when history is cut short.
 struct HistoryWatch {
     /// By the clock that the log counts by, which also runs while the machine is suspended.
-    last_entry_at: types::Instant,
+    last_entry_at: kuberaft_types::Instant,
     logged_at: Option<Instant>,
 }
 

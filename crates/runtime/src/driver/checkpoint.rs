@@ -12,7 +12,7 @@ use kuberaft_raft::Event;
 use kuberaft_replica::parts::{BatchChanges, Checkpointer};
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::state::CheckpointStore;
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::clock::now;
 use super::messages::Completion;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kuberaft_core::wall_time::WallTime;
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 use rustix::time::{ClockId, clock_gettime};
 
 #[cfg(target_os = "linux")]

@@ -9,7 +9,7 @@ use kuberaft_raft::Configuration;
 use kuberaft_raft::internal::{Advice, Input};
 use kuberaft_replica::parts::turn::Dispatcher;
 use kuberaft_replica::parts::{Circumstances, DiskRoom, LogExtent};
-use kuberaft_types::types::{LogIndex, NodeId};
+use kuberaft_types::{LogIndex, NodeId};
 
 use super::clock;
 use super::messages::Callers;

@@ -16,7 +16,7 @@ use kuberaft_client::metrics::MutexMeter;
 use kuberaft_raft::internal::Input;
 use kuberaft_raft::{HaltReason, PeerStatus, RoleName};
 use kuberaft_replica::parts::turn::{ApplyJob, Dispatcher, End, Task};
-use kuberaft_types::types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
+use kuberaft_types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
 use tokio::sync::Notify;
 
 use super::apply_thread::Applier;

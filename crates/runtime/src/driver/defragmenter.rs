@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use kuberaft_core::kv::{Relocation, View};
 use kuberaft_replica::parts::Apply;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use crate::resident::resident_bytes;
 

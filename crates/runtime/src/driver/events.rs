@@ -141,7 +141,7 @@ impl EventStream {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{LogIndex, NodeId, Term};
+    use kuberaft_types::{LogIndex, NodeId, Term};
 
     use super::*;
 

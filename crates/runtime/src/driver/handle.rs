@@ -20,7 +20,7 @@ use kuberaft_replica::parts::SharedStore;
 pub use kuberaft_replica::parts::snapshot::file::Save;
 pub use kuberaft_replica::parts::turn::WriteSource;
 pub use kuberaft_replica::parts::{LogPage, StoreGuard, StoreSummary};
-use kuberaft_types::types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Revision, Term};
+use kuberaft_types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Revision, Term};
 use tokio::sync::{oneshot, watch};
 
 use super::clock;

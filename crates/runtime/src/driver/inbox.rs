@@ -8,7 +8,7 @@ use kuberaft_core::consensus::message_size;
 use kuberaft_raft::{Event, Message};
 use kuberaft_replica::parts::snapshot;
 use kuberaft_replica::parts::snapshot::Receive;
-use kuberaft_types::types::{NodeId, ProposalId};
+use kuberaft_types::{NodeId, ProposalId};
 
 use super::core_thread::CoreSender;
 use super::messages::{Completion, FromPeer};

@@ -11,7 +11,7 @@ use kuberaft_replica::parts::turn::{Credits, LaneLimits};
 use kuberaft_replica::parts::{Apply, ReplicaLog, ReplicaParts, SharedStore, StartSettings, start_replica};
 use kuberaft_replica::storage::files::{Files, OsFiles};
 use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 use tokio::sync::watch;
 
 use super::apply_thread::{self, Applier, ApplyOutlets};

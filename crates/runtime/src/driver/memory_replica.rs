@@ -15,7 +15,7 @@ use kuberaft_core::kv::{Store, Submission};
 use kuberaft_raft::Snapshot;
 use kuberaft_replica::parts::SharedStore;
 use kuberaft_replica::parts::snapshot::Cut;
-use kuberaft_types::types::{ClusterId, LogIndex, LogTime, NodeId, Revision, Session, Term};
+use kuberaft_types::{ClusterId, LogIndex, LogTime, NodeId, Revision, Session, Term};
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::core_thread::SharedCore;

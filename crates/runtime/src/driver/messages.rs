@@ -12,7 +12,7 @@ use kuberaft_replica::parts::snapshot::Cut;
 pub(super) use kuberaft_replica::parts::turn::{Completion, Request};
 use kuberaft_replica::parts::turn::{Waiters, WriteSource};
 use kuberaft_replica::storage::wal::{Preparation, SegmentRemoval};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use tokio::sync::oneshot;
 
 use super::inbox::Room;

@@ -60,7 +60,7 @@ use kuberaft_raft::Message;
 pub use kuberaft_raft::internal::ElectionCause;
 use kuberaft_replica::storage::space::Space;
 use kuberaft_replica::storage::wal::Options;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 pub use shutdown::{ReplicaFailure, RunningReplica};
 pub use snapshots::SendSnapshot;
 pub use space_thread::FreeBytes;

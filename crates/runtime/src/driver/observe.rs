@@ -10,7 +10,7 @@ use kuberaft_raft::internal::{rejects_growth, succession};
 use kuberaft_raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
 use kuberaft_replica::parts::Core;
 use kuberaft_replica::parts::turn::WriteStages;
-use kuberaft_types::types::{Instant, LogIndex, NodeId};
+use kuberaft_types::{Instant, LogIndex, NodeId};
 
 use super::events::Events;
 use super::{OnConfiguration, clock};

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use kuberaft_core::consensus::message_size;
 use kuberaft_raft::{Message, MessageSummary, Signal};
-use kuberaft_types::types::{Instant, NodeId};
+use kuberaft_types::{Instant, NodeId};
 use serde::Serialize;
 use tokio::sync::broadcast;
 
@@ -187,14 +187,14 @@ fn is_of_election(message: &Message) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{ProposalId, Term};
+    use kuberaft_types::{ProposalId, Term};
 
     use super::*;
 
     fn heartbeat_reply() -> Message {
         let round = Signal::RoundEcho {
             term: Term(3),
-            session: kuberaft_types::types::Session(1),
+            session: kuberaft_types::Session(1),
             round: 1,
             stickiness_ms: 0,
         };

@@ -11,7 +11,7 @@ use kuberaft_replica::storage::data_dir::ScrubPlace;
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::state::{CheckpointStore, SledPart, scrub_sled, with_sled};
 use kuberaft_replica::storage::wal::Pacer;
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::repair_thread::{Caretaker, ROUND_INTERVAL, locked};
 use super::shutdown::ReplicaFailure;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crossbeam_channel::Sender;
 use kuberaft_replica::parts::Unappliable;
 use kuberaft_replica::storage::StorageError;
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use tokio::sync::mpsc;
 
 use super::messages::{Callers, Request};
@@ -201,7 +201,7 @@ mod tests {
     use std::path::Path;
 
     use kuberaft_core::kv::CommandError;
-    use kuberaft_types::types::{LogPosition, Term};
+    use kuberaft_types::{LogPosition, Term};
 
     use super::*;
 

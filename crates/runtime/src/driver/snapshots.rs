@@ -10,7 +10,7 @@ use kuberaft_replica::parts::snapshot::{Chunk, Cut, Header, Receive, Receiving, 
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::{NodeId, StagedId};
+use kuberaft_types::{NodeId, StagedId};
 use tokio::sync::Notify;
 
 use super::ReplicaStatus;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_replica::parts::archive::StateStamp;
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 /// Seconds with writes that are remembered. An archiver that is further behind gets no times for its entries.
 const STAMPS_MAX: usize = 20_000;

@@ -9,7 +9,7 @@ use kuberaft_core::membership::{
     check_new_member, check_peer_addr,
 };
 use kuberaft_raft::{Change, NewMember};
-use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex, NodeId};
+use kuberaft_types::{ClusterId, FeatureLevel, LogIndex, NodeId};
 use tonic::Status;
 
 use super::dial::{self, DialError, Resolver};

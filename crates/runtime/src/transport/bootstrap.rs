@@ -8,8 +8,7 @@ use kuberaft_core::membership::{
     AdminError, BootstrapInput, BootstrapRecord, BootstrapStep, Formed, InitialCluster, Intent, Invitation,
     Local, Permission,
 };
-use kuberaft_types::types;
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -93,7 +92,7 @@ pub async fn bootstrap(service: &PeerService, resolver: &Resolver) -> Result<For
     let mut silences = Silences::default();
     let mut input = BootstrapInput::Tick;
     loop {
-        let now = types::Instant(0).after(begun.elapsed());
+        let now = kuberaft_types::Instant(0).after(begun.elapsed());
         let step = match service.next_step(now, input).await.map_err(BootstrapError::Store)? {
             BootstrapStep::Done(formed) => return Ok(formed),
             BootstrapStep::Fail(error) => return Err(BootstrapError::Refused(error)),

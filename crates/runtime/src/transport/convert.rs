@@ -9,7 +9,7 @@ use kuberaft_raft::{
     Append, Entry, Message, MessageSize, NUMBER_MAX, Payload, PayloadError, Promise, Refusal, RefusalReason,
     STATE_DIGESTS_MAX, Signal, Unfit, VoteRequest, WriteOutcome,
 };
-use kuberaft_types::types::{
+use kuberaft_types::{
     ClusterId, GroupId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, StateDigest,
     Term,
 };

@@ -2,7 +2,7 @@
 
 use kuberaft_raft::Message;
 use kuberaft_replica::parts::admission;
-use kuberaft_types::types::{FeatureLevel, NodeId};
+use kuberaft_types::{FeatureLevel, NodeId};
 use tonic::Status;
 
 use super::outbox::FRAME_MESSAGES_MAX;

@@ -11,7 +11,7 @@ use kuberaft_client::tls::Wire;
 use kuberaft_client::tls::internal::is_about_certificate;
 use kuberaft_core::membership::{Local, MemberSilence, SilenceCause};
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::{ClusterId, FeatureLevel, NodeId};
+use kuberaft_types::{ClusterId, FeatureLevel, NodeId};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};

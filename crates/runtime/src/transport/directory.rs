@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kuberaft_core::membership::MemberSilence;
 use kuberaft_core::supervisor::PeerLink;
-use kuberaft_types::types::{FeatureLevel, NodeId};
+use kuberaft_types::{FeatureLevel, NodeId};
 use tokio::sync::watch;
 
 use super::gauges::LinkGauges;

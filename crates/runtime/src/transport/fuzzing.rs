@@ -11,7 +11,7 @@ use kuberaft_raft::{
 use kuberaft_replica::parts::snapshot::Chunk;
 use kuberaft_replica::parts::{Core, CoreOutput, snapshot};
 use kuberaft_types::fuzz_input::Input;
-use kuberaft_types::types::{
+use kuberaft_types::{
     ClusterId, Instant, LogIndex, LogPosition, LogTime, NodeId, Session, StateDigest, Term,
 };
 use prost::Message as _;
@@ -174,10 +174,10 @@ pub fn frame_samples() -> Vec<Vec<u8>> {
     };
     let vote =
         kuberaft_raft::VoteRequest { term: Term(4), last: prev, transfer: true, election_timeout_ms: 700 };
-    let answers = vec![(kuberaft_types::types::ProposalId(1), Ok(prev))];
+    let answers = vec![(kuberaft_types::ProposalId(1), Ok(prev))];
     let digests = vec![(LogIndex(COMMITTED), StateDigest { scheme: 1, value: 8 })];
     let (session, round, match_index, stickiness_ms) = (Session(1), 1, LogIndex(6), 0);
-    let id = kuberaft_types::types::ReadId(1);
+    let id = kuberaft_types::ReadId(1);
     let signals: Vec<kuberaft_raft::Signal> = vec![
         kuberaft_raft::Signal::PreVote(vote.clone()),
         kuberaft_raft::Signal::RequestVote(vote),
@@ -186,7 +186,7 @@ pub fn frame_samples() -> Vec<Vec<u8>> {
         kuberaft_raft::Signal::Append(append),
         kuberaft_raft::Signal::AppendRejected { term, session, prev, hint: LogPosition::default() },
         kuberaft_raft::Signal::RoundEcho { term, session, round, stickiness_ms },
-        kuberaft_raft::Signal::Forward { proposals: vec![(kuberaft_types::types::ProposalId(1), command())] },
+        kuberaft_raft::Signal::Forward { proposals: vec![(kuberaft_types::ProposalId(1), command())] },
         kuberaft_raft::Signal::Forwarded { answers },
         kuberaft_raft::Signal::ReadIndex { id },
         kuberaft_raft::Signal::ReadIndexAt { id, term, index: LogIndex(6) },

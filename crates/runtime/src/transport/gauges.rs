@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use kuberaft_core::health::LinkTraffic;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use super::arrivals::Arrivals;
 use super::tcp_socket::StreamSocket;

@@ -2,7 +2,7 @@
 
 use kuberaft_core::membership::{HelloAnswer, RemovedBy};
 use kuberaft_raft::{Configuration, MEMBERS_MAX};
-use kuberaft_types::types::{ClusterId, LogIndex, Name, NodeId};
+use kuberaft_types::{ClusterId, LogIndex, Name, NodeId};
 
 use super::proto;
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::{NodeId, Revision};
+use kuberaft_types::{NodeId, Revision};
 use tonic::Status;
 
 use super::dial::{self, DialError};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kuberaft_client::metrics::{IntCounter, IntGauge};
 use kuberaft_core::wall_time::proposed_bytes;
 use kuberaft_raft::{Message, Payload, Signal};
-use kuberaft_types::types::ProposalId;
+use kuberaft_types::ProposalId;
 use tokio_stream::Stream;
 
 use super::convert::{self, ENTRY_BYTES_MAX, GRPC_BYTES_MAX, ITEMS_MAX};

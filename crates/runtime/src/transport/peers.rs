@@ -10,8 +10,7 @@ use kuberaft_core::bulletin::Bulletin;
 use kuberaft_core::membership::Local;
 use kuberaft_raft::Message;
 use kuberaft_replica::parts::snapshot::Cut;
-use kuberaft_types::types;
-use kuberaft_types::types::{ClusterId, NodeId, ProposalId};
+use kuberaft_types::{ClusterId, NodeId, ProposalId};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
@@ -93,7 +92,7 @@ struct PeerLink {
 }
 
 /// The latest bulletin on a peer's open stream, and when it came.
-type HeardBulletin = Arc<Mutex<Option<(types::Instant, Arc<Bulletin>)>>>;
+type HeardBulletin = Arc<Mutex<Option<(kuberaft_types::Instant, Arc<Bulletin>)>>>;
 
 impl Peers {
     /// No peers yet. The streams live on `runtime`.
@@ -258,7 +257,7 @@ impl Peers {
 
     /// Returns the latest bulletin of each peer, and the time of its arrival.
     #[must_use]
-    pub fn heard_bulletins(&self) -> BTreeMap<NodeId, (types::Instant, Arc<Bulletin>)> {
+    pub fn heard_bulletins(&self) -> BTreeMap<NodeId, (kuberaft_types::Instant, Arc<Bulletin>)> {
         let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
         let heard = |link: &PeerLink| link.heard.lock().unwrap_or_else(PoisonError::into_inner).clone();
         links.iter().filter_map(|(id, link)| Some((*id, heard(link)?))).collect()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kuberaft_core::membership::{HelloAnswer, InitialCluster, Local, Round};
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 use tokio::task::JoinSet;
 
 use super::dial::{self, DialError, Resolver, Silence};

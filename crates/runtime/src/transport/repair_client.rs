@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kuberaft_core::kv::{PeerCopy, ValueName, ValuePeers};
 use kuberaft_core::supervisor::Soundness;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;

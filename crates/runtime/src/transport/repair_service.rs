@@ -8,7 +8,7 @@ use futures_util::stream::{BoxStream, StreamExt};
 use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv::{PeerCopy, ValueName, copy_for_peer};
 use kuberaft_core::supervisor::{MemberState, News, Soundness};
-use kuberaft_types::types::{NodeId, Revision, RowRevision};
+use kuberaft_types::{NodeId, Revision, RowRevision};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;

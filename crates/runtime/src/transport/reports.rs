@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use kuberaft_core::membership::MemberSilence;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use tokio::sync::Semaphore;
 use tonic::Status;
 

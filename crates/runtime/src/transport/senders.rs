@@ -9,7 +9,7 @@ use kuberaft_client::tls::Proof;
 use kuberaft_core::membership;
 use kuberaft_core::membership::{ContactRefused, Permission, SenderStep, Standing};
 use kuberaft_raft::{Message, Signal};
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 use tokio::sync::Semaphore;
 use tonic::{Status, Streaming};
 

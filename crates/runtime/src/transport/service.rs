@@ -11,7 +11,7 @@ use kuberaft_core::membership::{
 };
 use kuberaft_raft::{Configuration, MEMBERS_MAX, Message};
 use kuberaft_replica::parts::snapshot::Receive;
-use kuberaft_types::types::{ClusterId, FeatureLevel, Instant, Name, NodeId};
+use kuberaft_types::{ClusterId, FeatureLevel, Instant, Name, NodeId};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tonic::{Request, Response, Status, Streaming};
 

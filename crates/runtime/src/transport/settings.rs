@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kuberaft_client::tls::PeerTls;
 use kuberaft_core::consensus::FEATURE_LEVEL;
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 
 use super::AdmissionSettings;
 

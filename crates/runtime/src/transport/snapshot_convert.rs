@@ -2,7 +2,7 @@
 
 use kuberaft_raft::{Configuration, Snapshot};
 use kuberaft_replica::parts::snapshot::{CHUNK_BYTES_MAX, Chunk, Header, SNAPSHOT_BYTES_MAX};
-use kuberaft_types::types::{LogIndex, LogTime, Revision, Session, Term};
+use kuberaft_types::{LogIndex, LogTime, Revision, Session, Term};
 
 use super::convert::{Malformed, check_size, number, position};
 use super::proto;
@@ -83,7 +83,7 @@ mod tests {
 
     use bytes::Bytes;
     use kuberaft_raft::Member;
-    use kuberaft_types::types::{ClusterId, LogPosition, NodeId};
+    use kuberaft_types::{ClusterId, LogPosition, NodeId};
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kuberaft_replica::parts::snapshot::{Cut, Header, Sending, SnapshotOutcome};
-use kuberaft_types::types::Term;
+use kuberaft_types::Term;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;

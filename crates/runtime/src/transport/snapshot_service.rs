@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kuberaft_replica::parts::admission;
 use kuberaft_replica::parts::snapshot::SnapshotRefused;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use tokio::task::spawn_blocking;
 use tonic::{Code, Status, Streaming};
 

@@ -2,7 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use kuberaft_client::client::internal::TopReport;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use tonic::{Code, Status};
 
 use super::dial::{self, DialError};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use kuberaft_core::membership::Testimony;
 use kuberaft_raft::internal::Promised;
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 use tokio::sync::broadcast;
 
 use super::dial::{self, Resolver};

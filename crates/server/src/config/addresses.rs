@@ -1,6 +1,6 @@
 //! Who a node is, who the first members are, and which addresses it advertises.
 
-use kuberaft_types::types::{Address, Name};
+use kuberaft_types::{Address, Name};
 
 use super::builder::SettingsBuilder;
 use super::error::{SettingError, SettingProblem};

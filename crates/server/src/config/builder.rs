@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kuberaft_node::logging::FilterSettings;
-use kuberaft_types::types::{Address, Name};
+use kuberaft_types::{Address, Name};
 
 use super::access::GivenAccess;
 use super::error::{SettingError, SettingProblem, ValueError};

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use kuberaft_types::types::{Address, AddressError, Name, NameError};
+use kuberaft_types::{Address, AddressError, Name, NameError};
 
 /// Most members that a cluster may have.
 pub const MEMBERS_MAX: usize = 9;

@@ -10,7 +10,7 @@ use clap::builder::{
 };
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, Command, ValueEnum};
-use kuberaft_types::types::Address;
+use kuberaft_types::Address;
 
 use super::builder::SettingsBuilder;
 use super::error::{ValueError, ValueReason};

@@ -8,7 +8,7 @@ use std::{fmt, io};
 use kuberaft_node::credentials::JwtError;
 use kuberaft_node::logging::FilterError;
 use kuberaft_types::internal::{on_one_line, shortened, shown_name};
-use kuberaft_types::types::{Address, Name};
+use kuberaft_types::{Address, Name};
 
 use super::limits::{KEY_BYTES_MAX, REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES};
 use super::{Setting, Size, Span};

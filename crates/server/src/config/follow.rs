@@ -7,7 +7,7 @@ use kuberaft_client::client::Endpoint;
 use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
 use kuberaft_core::kv::follow::FOLLOW_LEVEL;
 use kuberaft_node::source::SourceSettings;
-use kuberaft_types::types::{Address, AddressError, Password};
+use kuberaft_types::{Address, AddressError, Password};
 
 use super::error::{SettingError, SettingProblem};
 use super::settings::NodeSettings;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use kuberaft_client::input::JsonRecords;
 use kuberaft_types::fuzz_input::Input;
-use kuberaft_types::types::{Address, ClusterId, Name, NodeId};
+use kuberaft_types::{Address, ClusterId, Name, NodeId};
 use serde_json::{Map, Value};
 
 use super::flags::{load_settings, parse_flags};

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use clap::ValueEnum;
-use kuberaft_types::types::{Address, Name};
+use kuberaft_types::{Address, Name};
 
 use super::builder::SettingsBuilder;
 use super::error::{SettingError, SettingProblem};

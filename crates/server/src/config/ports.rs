@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use kuberaft_client::tls::{IdentitySettings, PortSettings};
 use kuberaft_runtime::AdvertisedUrls;
-use kuberaft_types::types::{Address, Name};
+use kuberaft_types::{Address, Name};
 
 /// Further listeners, and restrictions of TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

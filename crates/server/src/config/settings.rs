@@ -12,7 +12,7 @@ use kuberaft_node::service::ServiceSettings;
 use kuberaft_replica::parts::turn::LaneLimits;
 use kuberaft_replica::parts::{RetentionSettings, TRAILING_BYTES};
 use kuberaft_runtime::driver::DriverSettings;
-use kuberaft_types::types::{Address, Name};
+use kuberaft_types::{Address, Name};
 
 use super::kubernetes::ReleaseSettings;
 use super::ports::PortOptions;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::value_parser;
 use kuberaft_core::bulletin::{TEST_LEVEL, is_supported};
 use kuberaft_node::api::http::AllowedHost;
-use kuberaft_types::types::{FeatureLevel, Name};
+use kuberaft_types::{FeatureLevel, Name};
 
 use super::cluster::InitialCluster;
 use super::definition::{Definition, address, boolean, choice, duration, list, path, size, text, value};

@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use kuberaft_client::tls::{
     ClientPortSettings, IdentitySettings, PeerSettings, PeerSource, SecretSettings, SecretSource, TlsSettings,
 };
-use kuberaft_types::types::Address;
+use kuberaft_types::Address;
 
 use super::error::{SettingError, SettingProblem};
 use super::limits::refuse_zero;

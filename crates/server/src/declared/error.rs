@@ -40,7 +40,7 @@ pub enum PasswordError {
     Empty,
     #[error("it has more than one line")]
     SeveralLines,
-    #[error("it is longer than {} bytes", kuberaft_types::types::Password::BYTES_MAX)]
+    #[error("it is longer than {} bytes", kuberaft_types::Password::BYTES_MAX)]
     TooLong,
     /// With the API server's message, which names the Secret.
     #[error("{0}")]

@@ -19,7 +19,7 @@ use kuberaft_client::client::wire::{
 };
 use kuberaft_client::input;
 use kuberaft_node::api::http::desired_access;
-use kuberaft_types::types::Password;
+use kuberaft_types::Password;
 use serde::{Deserialize, Deserializer};
 
 /// A document that was parsed.

@@ -17,7 +17,7 @@ use kuberaft_core::supervisor::{Course, News, ReleaseStep, ReleaseView, ReplicaF
 use kuberaft_node::service::{RequestError, Service};
 use kuberaft_runtime::driver;
 use kuberaft_runtime::driver::{Change, ReplicaStatus, replica_facts};
-use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_types::{ClusterId, LogIndex, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 

@@ -5,8 +5,8 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
 use kuberaft_core::membership::latch::Latch;
+use kuberaft_types::ClusterId;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::ClusterId;
 
 use super::{FIELD_MANAGER, Kube, KubeError, ReleaseClaims, answer};
 

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use super::latch::KEY;
 use super::{FIELD_MANAGER, KubeError, LatchMap, answer};

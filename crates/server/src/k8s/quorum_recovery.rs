@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{
 use kube::api::{LogParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use kuberaft_core::supervisor::MemberProcess;
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

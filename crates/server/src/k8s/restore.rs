@@ -7,7 +7,7 @@
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kuberaft_core::membership::Workload;
 use kuberaft_core::membership::latch::Latch;
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 use serde_json::{Value, json};
 
 use super::api_server::{ApiServer, Fault};

@@ -8,7 +8,7 @@ use kuberaft_core::membership::{InitialCluster, InitialMember};
 use kuberaft_raft::{Configuration, Member};
 use kuberaft_runtime::dialled;
 use kuberaft_runtime::transport::{PeerDirectory, Resolver};
-use kuberaft_types::types::{Name, NodeId};
+use kuberaft_types::{Name, NodeId};
 
 use super::ServerError;
 use crate::config::NodeSettings;

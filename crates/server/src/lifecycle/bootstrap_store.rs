@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use kuberaft_core::membership::{BootstrapRecord, Formed, Intent, Standing, founding_record};
 use kuberaft_replica::storage::{BootstrapIntent, DataDir};
 use kuberaft_runtime::transport::{BootstrapStore, StoreError};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 /// The data directory until its log is opened. Clones share it.
 #[derive(Clone)]

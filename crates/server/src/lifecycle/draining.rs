@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kuberaft_core::supervisor::News;
 use kuberaft_replica::storage::set_aside;
 use kuberaft_runtime::driver::RunningReplica;
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 

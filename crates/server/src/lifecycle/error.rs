@@ -11,7 +11,7 @@ use kuberaft_replica::storage::StorageError;
 use kuberaft_runtime::driver::ReplicaFailure;
 use kuberaft_runtime::supervision;
 use kuberaft_runtime::transport::BootstrapError;
-use kuberaft_types::types::{Address, ClusterId};
+use kuberaft_types::{Address, ClusterId};
 
 use crate::k8s::KubeError;
 
@@ -131,7 +131,7 @@ mod tests {
 
     use kuberaft_core::kv::CommandError;
     use kuberaft_core::membership::{AdminError, AdminReason};
-    use kuberaft_types::types::{FeatureLevel, LogIndex, LogPosition, Term};
+    use kuberaft_types::{FeatureLevel, LogIndex, LogPosition, Term};
 
     use super::*;
 

@@ -10,7 +10,7 @@ use kuberaft_core::membership::{InitialCluster, Permission};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::data_dir::{FormationInbox, earlier_data, quoted};
 use kuberaft_runtime::transport::{Surroundings, SurroundingsFuture};
-use kuberaft_types::types::Address;
+use kuberaft_types::Address;
 
 use crate::config::NodeSettings;
 

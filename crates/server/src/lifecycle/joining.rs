@@ -26,7 +26,7 @@ use kuberaft_runtime::transport::{
     bootstrap,
 };
 use kuberaft_runtime::{driver, transport};
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::addresses::{PeerAddresses, initial_cluster, member_names};

@@ -7,7 +7,7 @@ use std::os::unix::net::{UnixListener as StdUnixListener, UnixStream};
 use std::path::Path;
 
 use kuberaft_runtime::PortListener;
-use kuberaft_types::types::Address;
+use kuberaft_types::Address;
 use tokio::net::{TcpListener, TcpSocket, UnixListener, lookup_host};
 
 use super::ServerError;

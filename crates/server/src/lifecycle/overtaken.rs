@@ -22,7 +22,7 @@ use kuberaft_replica::storage::data_dir::{
 use kuberaft_replica::storage::{AuditRecord, Cause, Lock, StorageError};
 use kuberaft_runtime::driver::{Handle, ReplicaFailure, replica_facts};
 use kuberaft_runtime::transport::{Resolver, Silence, Witness, who_answers};
-use kuberaft_types::types::{ClusterId, LogIndex};
+use kuberaft_types::{ClusterId, LogIndex};
 use tokio::sync::broadcast;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_node::service::{RequestError, Service};
-use kuberaft_types::types::Address;
+use kuberaft_types::Address;
 use tokio::time::{Instant, sleep};
 
 /// Longest wait for the read with which a change of the address begins.

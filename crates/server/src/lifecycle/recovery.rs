@@ -2,6 +2,7 @@
 
 use std::io;
 
+use kuberaft_plant::Planted;
 use kuberaft_replica::parts::recover_on_disk;
 use kuberaft_replica::parts::recovery::{RecoveredReplica, RecoveryError, StoredReplica};
 use kuberaft_replica::storage::data_dir::{OpenedData, open_without_state};
@@ -10,7 +11,6 @@ use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
 use kuberaft_replica::storage::wal::TornTail;
 use kuberaft_replica::storage::{DataDir, Lock};
 use kuberaft_runtime::driver;
-use kuberaft_types::internal::Planted;
 
 use super::{ServerError, clients, memory};
 use crate::config::NodeSettings;

@@ -15,7 +15,7 @@ use kuberaft_core::membership::{InitialCluster, Permission};
 use kuberaft_node::source::{DownloadedSnapshot, SourceClient};
 use kuberaft_replica::storage::DataDir;
 use kuberaft_runtime::transport::{Surroundings, SurroundingsFuture};
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 

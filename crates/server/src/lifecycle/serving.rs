@@ -12,7 +12,7 @@ use kuberaft_replica::storage::{Lock, StorageError};
 use kuberaft_runtime::driver;
 use kuberaft_runtime::driver::{Handle, ReplicaFailure, RunningReplica, replica_facts};
 use kuberaft_runtime::supervision::{Spawned, Tasks};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

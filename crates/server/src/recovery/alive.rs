@@ -11,7 +11,7 @@ use kuberaft_raft::{Configuration, Member};
 use kuberaft_replica::storage::Identity;
 use kuberaft_runtime::transport;
 use kuberaft_runtime::transport::{Silence, who_answers};
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 use serde::Serialize;
 use tokio::net::lookup_host;
 

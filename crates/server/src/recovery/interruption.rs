@@ -2,7 +2,7 @@
 
 use kuberaft_backup::Ownership;
 use kuberaft_replica::storage::{Invocation, Marker, StorageError, abandon_recovery};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::{Recovery, RecoveryOutcome};
 

@@ -21,7 +21,7 @@ use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{
     AuditRecord, Cause, DataDir, Identity, Lock, Place, PlaceMismatch, Remake, StorageError,
 };
-use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_types::{ClusterId, LogIndex, NodeId};
 use serde::Serialize;
 
 use crate::k8s;
@@ -327,7 +327,7 @@ mod tests {
     use kuberaft_core::kv::CommandError;
     use kuberaft_core::membership::WasRemoved;
     use kuberaft_replica::parts::snapshot::file::FileError;
-    use kuberaft_types::types::{LogPosition, Term};
+    use kuberaft_types::{LogPosition, Term};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use kuberaft_raft::Payload;
 use kuberaft_replica::parts::archive::ReplayGoal;
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{Instant, Revision};
+use kuberaft_types::{Instant, Revision};
 
 use super::faults::ArchiveFault;
 use super::history::{History, RecordedState};

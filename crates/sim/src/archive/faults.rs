@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kuberaft_backup::{ArchiveBug, ArchiveSchedule};
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 use self::ArchiveFault as F;
 use super::Runner;

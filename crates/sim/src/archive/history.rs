@@ -10,7 +10,7 @@ use kuberaft_replica::parts::snapshot::{Cut, PendingLoads};
 use kuberaft_replica::parts::{Apply, BatchOutput, SharedStore};
 use kuberaft_replica::storage::Checkpoint;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{ClusterId, Instant, LogIndex, StateDigest};
+use kuberaft_types::{ClusterId, Instant, LogIndex, StateDigest};
 
 use super::faults::{ArchiveFault, ArchiveSetup};
 use super::world::{true_time, wall_at};

@@ -15,7 +15,7 @@ use kuberaft_core::consensus::FEATURE_LEVEL;
 use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_replica::parts::snapshot::file::{About, Save};
-use kuberaft_types::types::{Instant, LogIndex, NodeId};
+use kuberaft_types::{Instant, LogIndex, NodeId};
 
 use super::history::{FRAME_MICROS, MemberFrame};
 use super::store::SimStore;

@@ -18,8 +18,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kuberaft_backup::ArchiveBug;
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 use self::checks::Checker;
 use self::faults::{ArchiveFault, ArchiveSetup};

@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, poll_fn};
 use kuberaft_backup::{ArchiveClock, Archiver, ArchiverEvent, RestorableWindow, StopError};
 use kuberaft_core::wall_time::WallTime;
-use kuberaft_types::types::{ClusterId, Instant};
+use kuberaft_types::{ClusterId, Instant};
 
 use super::members::SimMembers;
 use super::store::SimStore;

@@ -16,7 +16,7 @@ use kuberaft_backup::{
 };
 use kuberaft_replica::parts::archive::{Replay, ReplayGoal};
 use kuberaft_replica::parts::snapshot::file::{About, FileError};
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::world::World;
 

@@ -7,8 +7,8 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use kuberaft_core::wall_time::WallTime;
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 use super::faults::ArchiveSetup;
 use super::history::{History, record_all};

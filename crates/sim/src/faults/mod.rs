@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kuberaft_core::kv::Txn;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{Condition, Instant};
+use kuberaft_types::{Condition, Instant};
 
 use crate::clients::ClientCall;
 use crate::cluster::Cluster;

@@ -1,7 +1,7 @@
 //! Sequences of faults that aim at one rule. Independent faults would line up like this too seldom.
 
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 use super::{FaultKind, Faults, Remedy};
 use crate::cluster::Cluster;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kuberaft_backup::follow::ports::FollowHost;
 use kuberaft_backup::follow::{RequestKind, catch_up, route};
 use kuberaft_core::kv::{Action, Condition, Keys, Op, Txn, Work};
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 
 use super::ports::{SimMember, SimSource};
 use super::world::{SharedWorld, World};

@@ -17,7 +17,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select};
 use kuberaft_backup::follow::{FollowBug, lead};
 use kuberaft_core::kv::follow::{FollowChange, FollowPhase};
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use self::ports::SimMember;
 use self::world::SharedWorld;

@@ -10,7 +10,7 @@ use kuberaft_backup::follow::{FollowBug, FollowError};
 use kuberaft_core::kv::access::Access;
 use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowState, MirroredChange, MirroredRevision};
 use kuberaft_core::kv::{AbridgedRevision, Keys, Row, RowChange, View};
-use kuberaft_types::types::{ClusterId, LeaseId, Revision};
+use kuberaft_types::{ClusterId, LeaseId, Revision};
 
 use super::world::{SOURCE_ID, SharedWorld, World};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kuberaft_types::internal::Planted;
+use kuberaft_plant::Planted;
 
 use super::*;
 use crate::lies::WireCodec;

@@ -13,7 +13,7 @@ use kuberaft_core::kv::access::{AccessChange, Principal};
 use kuberaft_core::kv::follow::{FOLLOW_LEVEL, FollowChange, FollowPhase, SourceLink, seeded};
 use kuberaft_core::kv::{Action, Keys, RangeRequest, Store, Submission, SubmitResult, View, Work};
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{ClusterId, Instant, LogIndex, LogTime, Revision};
+use kuberaft_types::{ClusterId, Instant, LogIndex, LogTime, Revision};
 
 use crate::invariants::Broken;
 use crate::run::RunPlan;

@@ -57,7 +57,7 @@ fn processes_may_end_between_any_two_steps() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bugs_of_founding_are_caught() {
-    use kuberaft_types::internal::Planted;
+    use kuberaft_plant::Planted;
     for plant in [Plant::NonceNotChecked, Plant::IntentNotPersisted] {
         let is_caught = |seed| {
             let mut setup = Setup { founds: true, restart_micros: Some(100_000), ..Setup::calm(seed, 3) };

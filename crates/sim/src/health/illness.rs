@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kuberaft_core::health::Stage;
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 use crate::agenda::SimEvent;
 use crate::cluster::Cluster;

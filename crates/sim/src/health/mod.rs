@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use kuberaft_core::health::{Stage, StageOperations, StageSample};
 use kuberaft_core::kv::{Command, Txn};
+use kuberaft_plant::Planted;
 use kuberaft_replica::parts::turn::Request;
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::{Condition, Instant};
+use kuberaft_types::{Condition, Instant};
 
 pub(super) use self::illness::{Affliction, Illness};
 use crate::clients::{ClientCall, Token};

@@ -4,7 +4,7 @@
 use kuberaft_core::kv::access::AccessChange;
 use kuberaft_core::kv::{Submission, Work};
 use kuberaft_raft::{Entry, Payload};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::{CheckResult, Invariants, broken};
 use crate::marks::{Mark, place};

@@ -15,7 +15,7 @@ use kuberaft_core::kv::{
 };
 use kuberaft_core::wall_time::without_time;
 use kuberaft_raft::{Entry, Payload};
-use kuberaft_types::types::{FeatureLevel, Instant, LeaseId, LogIndex, Revision};
+use kuberaft_types::{FeatureLevel, Instant, LeaseId, LogIndex, Revision};
 
 use super::permissions::{self, PermissionHistory};
 use super::{CheckResult, Invariants, broken};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kuberaft_core::kv::Action;
-use kuberaft_types::types::{Instant, LeaseId, LogIndex, Term};
+use kuberaft_types::{Instant, LeaseId, LogIndex, Term};
 
 use super::answers::Replay;
 use super::{CheckResult, Invariants, broken};

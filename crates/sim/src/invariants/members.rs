@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kuberaft_raft::{Configuration, IndexedConfigurations, Member};
-use kuberaft_types::types::{LogIndex, NodeId, Session, Term};
+use kuberaft_types::{LogIndex, NodeId, Session, Term};
 
 use super::{CheckResult, Invariants, RoleName, broken};
 use crate::marks::{Mark, MarkedLog, place};

@@ -46,7 +46,7 @@ use kuberaft_raft::{
     AppendEntries, Committed, Entry, HardState, Message, Observation, PeerStatus, Promise, RoleName,
     Settings, Signal, Status,
 };
-use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
+use kuberaft_types::{Instant, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 use members::MembershipHistory;
 use pace::Pace;
 pub use snapshots::RestartState;

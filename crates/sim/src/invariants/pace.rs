@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use kuberaft_raft::{Settings, Status};
-use kuberaft_types::types::{Instant, LogIndex};
+use kuberaft_types::{Instant, LogIndex};
 
 /// The past of one node's log since it last won an election, by the time in which the node ran: pauses are left out,
 /// since a leader's heartbeats, which is when it looks, stop with it.

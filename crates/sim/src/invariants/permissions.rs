@@ -10,7 +10,7 @@ use kuberaft_core::kv::access::{
     AccessChange, AccessError, LEASE_OWNER_LEVEL, Permission, Principal, ROOT, Right, Rights,
 };
 use kuberaft_core::kv::{Action, HOLDINGS_LEVEL, Keys, Model, Op, Submission, Txn, Work};
-use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex};
+use kuberaft_types::{FeatureLevel, LeaseId, LogIndex};
 
 use super::{CheckResult, Invariants, broken};
 

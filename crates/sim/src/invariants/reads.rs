@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kuberaft_raft::{Message, Signal};
-use kuberaft_types::types::{NodeId, ReadId};
+use kuberaft_types::{NodeId, ReadId};
 
 use super::{CheckResult, Invariants, broken};
 

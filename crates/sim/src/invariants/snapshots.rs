@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use kuberaft_raft::{Entry, HardState, Settings, Snapshot, Status};
-use kuberaft_types::types::{Instant, IoId, LogIndex, LogPosition};
+use kuberaft_types::{Instant, IoId, LogIndex, LogPosition};
 
 use super::{CheckResult, Invariants, broken};
 use crate::marks::{MarkedLog, Prefix, Write, place};

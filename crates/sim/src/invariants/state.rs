@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kuberaft_core::kv::{RowChange, StateRecord};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::{CheckResult, Invariants, broken};
 

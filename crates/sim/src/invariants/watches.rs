@@ -9,7 +9,7 @@
 //! | bookmarkable | a delivery covers a revision whose changes are not in it, or less than the one before |
 
 use kuberaft_core::kv::{Delivery, Keys, RELEASE_LEVEL, RowChange};
-use kuberaft_types::types::{FeatureLevel, Revision};
+use kuberaft_types::{FeatureLevel, Revision};
 
 use super::answers::Replay;
 use super::{CheckResult, Invariants, broken};

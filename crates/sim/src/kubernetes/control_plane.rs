@@ -6,8 +6,8 @@ use std::time::Duration;
 use kuberaft_core::membership::{Pod, Workload};
 use kuberaft_core::supervisor::{GracePeriod, MemberProcess, PodFacts, ReleaseView, RolloutRepair, Staging};
 use kuberaft_raft::Configuration;
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 use super::kubelet::{Container, RunHistory};
 

@@ -14,7 +14,7 @@ use kuberaft_core::supervisor::{Halt, surplus_pods};
 use kuberaft_raft::{Change, NewMember};
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{LogIndex, NodeId, RequestId};
+use kuberaft_types::{LogIndex, NodeId, RequestId};
 
 use super::{PODS, pod_name};
 use crate::cluster::Cluster;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_core::supervisor::{MemberProcess, Restarts};
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::member::PodMember;
 use super::{ControlPlane, Deed, SimPod, TemplateFlaw, pod_name};

@@ -9,7 +9,7 @@ use kuberaft_core::supervisor::{
     choose_successor,
 };
 use kuberaft_replica::parts::turn::Request;
-use kuberaft_types::types::{Instant, LogIndex, NodeId, RequestId};
+use kuberaft_types::{Instant, LogIndex, NodeId, RequestId};
 
 use super::control_plane::{ApiError, Deed};
 use super::discovery::CHANGE_TIMEOUT;

@@ -21,7 +21,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kuberaft_types::types::{Condition, Instant, Revision};
+use kuberaft_types::{Condition, Instant, Revision};
 use search::SearchResult;
 pub use violation::{Reason, Violation};
 

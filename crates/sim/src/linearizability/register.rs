@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kuberaft_types::types::{Condition, Revision};
+use kuberaft_types::{Condition, Revision};
 
 use super::{Call, CallOutcome, Operation};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::{Call, CallOutcome, Operation, Reason, Violation};
 

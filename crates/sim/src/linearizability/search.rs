@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use kuberaft_types::types::Condition;
+use kuberaft_types::Condition;
 
 use super::Operation;
 use super::register::{self, NONE, RegisterOperation, RegisterState, UNREAD, ValueId, WriteEffect};

@@ -1,6 +1,6 @@
 //! Makes a violation readable: the shortest part of a history that still has no explanation.
 
-use kuberaft_types::types::{Condition, Instant, Revision};
+use kuberaft_types::{Condition, Instant, Revision};
 
 use super::search::{SearchResult, search};
 use super::{Call, CallOutcome, Operation};

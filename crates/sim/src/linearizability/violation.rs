@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kuberaft_types::types::{Condition, Revision};
+use kuberaft_types::{Condition, Revision};
 
 use super::{Call, CallOutcome, Operation};
 

@@ -15,7 +15,7 @@ use kuberaft_core::supervisor::{KnownDamage, RepairGuard, StorageFacts};
 use kuberaft_replica::parts::LogCondition;
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::inspect;
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use self::peers::ValuePorts;
 pub(super) use self::treatment::{REPLACE_AFTER, SimPatient};
@@ -39,7 +39,7 @@ pub(super) struct ClusterRepairs {
     /// The values that are never overwritten. No action may destroy the last good copy of one.
     pub(super) precious: Vec<String>,
     /// When a member last verified its values for another.
-    pub(super) verified_at: Option<kuberaft_types::types::Instant>,
+    pub(super) verified_at: Option<kuberaft_types::Instant>,
     pub(super) counts: RepairCounts,
 }
 

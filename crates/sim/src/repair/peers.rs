@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::kv::{PeerCopy, Row, ValueName, ValuePeers, View, copy_for_peer};
 use kuberaft_replica::parts::SharedStore;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use crate::cluster::Cluster;
 

@@ -13,7 +13,7 @@ use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::salvage_log;
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_replica::storage::wal::{Owner, RecoveredLog, Wal, inspect};
-use kuberaft_types::types::{LogIndex, LogPosition, NodeId, RequestId};
+use kuberaft_types::{LogIndex, LogPosition, NodeId, RequestId};
 
 use crate::agenda::SimEvent;
 use crate::cluster::{CLUSTER, Cluster, DIRECTORY, options};

@@ -11,8 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_core::health::RepairKind;
 use kuberaft_core::kv::{Compare, CompareTarget, Keys, Relation, Txn};
-use kuberaft_types::internal::{Planted, Random, StatePlant};
-use kuberaft_types::types::{Condition, Instant};
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::internal::Random;
+use kuberaft_types::{Condition, Instant};
 
 use super::mixed::MixedPhase;
 use super::sick::{SickPhase, demand};
@@ -74,9 +75,9 @@ pub(super) fn run_with_repairs(
 
 /// Returns whether a bug shows only in this phase.
 pub(super) fn is_in_repairs(planted: Planted) -> bool {
-    [StatePlant::UnverifiedPeerValue, StatePlant::VoteAfterLostLog, StatePlant::SetAsideBeforeRemoval]
+    [Plant::UnverifiedPeerValue, Plant::VoteAfterLostLog, Plant::SetAsideBeforeRemoval]
         .iter()
-        .any(|bug| bug.is_in(planted))
+        .any(|bug| planted.is(*bug))
 }
 
 fn shape(plan: &RunPlan) -> Setup {

@@ -13,8 +13,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use kuberaft_core::kv::{Keys, RangeRequest};
-use kuberaft_types::internal::{Planted, Random};
-use kuberaft_types::types::Instant;
+use kuberaft_plant::Planted;
+use kuberaft_types::Instant;
+use kuberaft_types::internal::Random;
 
 use self::sick::SickPhase;
 use crate::clients::{ClientCall, Ending};

@@ -7,8 +7,9 @@ mod tests;
 use std::time::Duration;
 
 use kuberaft_core::kv::Action;
-use kuberaft_types::internal::{Planted, Random, StatePlant};
-use kuberaft_types::types::{Instant, LeaseId};
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::internal::Random;
+use kuberaft_types::{Instant, LeaseId};
 
 use super::mixed::MixedPhase;
 use super::{RunOutcome, RunPlan, Runner, run_phases};
@@ -43,7 +44,7 @@ pub fn run_sick(plan: &RunPlan, keep: bool) -> RunOutcome {
 
 /// Returns whether a bug shows only in this phase.
 pub(super) fn is_in_hand_over(planted: Planted) -> bool {
-    StatePlant::HandOverToSick.is_in(planted) || StatePlant::TransfersWithoutPause.is_in(planted)
+    planted.is(Plant::HandOverToSick) || planted.is(Plant::TransfersWithoutPause)
 }
 
 /// Who is ill.

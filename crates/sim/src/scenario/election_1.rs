@@ -1,7 +1,7 @@
 //! No majority, no leader: terms rise without `PreVote`, and do not with it.
 
 use kuberaft_raft::{Message, Observation, RoleName, Signal};
-use kuberaft_types::types::Term;
+use kuberaft_types::Term;
 
 use super::Scenario;
 use super::narrator::{name, names};

@@ -1,7 +1,7 @@
 //! A majority of votes makes a leader.
 
 use kuberaft_raft::{Observation, RoleName, VoteAnswer};
-use kuberaft_types::types::Term;
+use kuberaft_types::Term;
 
 use super::Scenario;
 use super::narrator::{name, names};

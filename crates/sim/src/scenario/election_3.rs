@@ -1,7 +1,7 @@
 //! Heartbeats keep the leader.
 
 use kuberaft_raft::{Message, Observation, RoleName, Signal};
-use kuberaft_types::types::{Instant, Term};
+use kuberaft_types::{Instant, Term};
 
 use super::Scenario;
 use super::narrator::{Beats, name};

@@ -1,7 +1,7 @@
 //! A leader that loses its majority steps down.
 
 use kuberaft_raft::{Message, Observation, Promise, RoleName, Signal};
-use kuberaft_types::types::{Instant, Term};
+use kuberaft_types::{Instant, Term};
 
 use super::Scenario;
 use super::narrator::name;

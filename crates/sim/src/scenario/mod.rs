@@ -18,7 +18,7 @@ mod tests;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use kuberaft_types::internal::{Plant, Planted};
+use kuberaft_plant::{Plant, Planted};
 pub use playground::PlaygroundScript;
 use stage::{NODES, Stage, StoryResult};
 use story::Story;

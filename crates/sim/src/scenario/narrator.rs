@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kuberaft_raft::{Message, MessageSummary, Observation, Promise, RoleName, Signal, VoteAnswer};
-use kuberaft_types::types::{Instant, LogIndex, LogPosition, NodeId, Term};
+use kuberaft_types::{Instant, LogIndex, LogPosition, NodeId, Term};
 
 use super::story::{Sent, StepKind};
 use super::words;

@@ -1,7 +1,7 @@
 //! All answer: commit, apply, reply.
 
 use kuberaft_raft::{Message, Promise};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::Scenario;
 use super::narrator::{name, names};

@@ -2,7 +2,7 @@
 
 use kuberaft_core::kv::{OpResult, Row};
 use kuberaft_raft::WriteOutcome;
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::Scenario;
 use super::narrator::name;

@@ -1,8 +1,8 @@
 //! The stage: drives a cluster, has what happens told, and checks what must be so.
 
+use kuberaft_plant::Planted;
 use kuberaft_raft::RoleName;
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::{Instant, LogIndex, Term};
+use kuberaft_types::{Instant, LogIndex, Term};
 
 use super::narrator::{Draft, Narrator, name, names};
 use super::story::{NodeState, Sent, Step, StepKind, Story};

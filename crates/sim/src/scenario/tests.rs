@@ -1,6 +1,6 @@
 //! Every scenario goes as told for many seeds, and fails when what it shows is not so.
 
-use kuberaft_types::internal::Planted;
+use kuberaft_plant::Planted;
 
 use super::SCENARIOS;
 use super::story::{StepKind, Story};
@@ -92,7 +92,7 @@ fn another_seed_tells_the_same_story_at_other_times() {
 
 #[cfg(feature = "planted-bugs")]
 mod planted {
-    use kuberaft_types::internal::Plant;
+    use kuberaft_plant::Plant;
 
     use super::*;
 

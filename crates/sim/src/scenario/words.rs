@@ -2,7 +2,7 @@
 
 use kuberaft_core::kv::{Action, Command, Op};
 use kuberaft_raft::{Append, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
-use kuberaft_types::types::LogPosition;
+use kuberaft_types::LogPosition;
 
 use crate::clients::Ending;
 

@@ -7,7 +7,7 @@ use kuberaft_core::supervisor::{Ending, Errand, Halt, News, Survey};
 use kuberaft_raft::Change;
 use kuberaft_replica::parts::turn::Request;
 use kuberaft_replica::storage::StorageError;
-use kuberaft_types::types::{Instant, NodeId, RequestId};
+use kuberaft_types::{Instant, NodeId, RequestId};
 
 use crate::clients;
 use crate::clients::{Reply, Token};

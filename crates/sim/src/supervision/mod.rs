@@ -17,7 +17,7 @@ use kuberaft_core::supervisor::{
 };
 use kuberaft_raft::Settings;
 use kuberaft_raft::internal::{Advice, before_log, succession};
-use kuberaft_types::types::{Instant, LogIndex, NodeId, Term};
+use kuberaft_types::{Instant, LogIndex, NodeId, Term};
 
 use crate::agenda::SimEvent;
 use crate::cluster::Cluster;

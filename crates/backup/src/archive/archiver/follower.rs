@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::ArchivePage;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use super::{Archive, Archiver, ArchiverError, ArchiverEvent, CurrentArchive, StopError, first, unless};
 use crate::archive::bugs::ArchiveBug;

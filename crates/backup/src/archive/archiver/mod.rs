@@ -19,7 +19,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use kuberaft_core::wall_time::WallTime;
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use self::follower::Follower;
 pub use self::report::{ArchiverError, ArchiverEvent, StopError};

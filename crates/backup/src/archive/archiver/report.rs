@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::{ClusterId, LogIndex, Revision};
+use kuberaft_types::{ClusterId, LogIndex, Revision};
 
 use super::RestorableWindow;
 use crate::archive::ports::{FailureCause, StoreFailure};

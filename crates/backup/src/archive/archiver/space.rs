@@ -3,7 +3,7 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 
 use super::{Archive, ArchiverError, READ_ATTEMPTS};
 use crate::archive::catalog::{Catalog, Item};

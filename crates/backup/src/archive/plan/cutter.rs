@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kuberaft_core::wall_time::{CLOCK_TOLERANCE, ClockPeriod, ClockReading, WallTime, time_of};
 use kuberaft_raft::Payload;
 use kuberaft_replica::parts::archive::ArchivePage;
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use crate::archive::entry_id::EntryId;
 use crate::archive::object::{LogObject, ObjectTimes, Timeline};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_core::wall_time::{ClockPeriod, TimeLocation, WallTime, locate};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use crate::archive::catalog::{Base, Catalog, Item};
 use crate::archive::entry_id::EntryId;
@@ -261,7 +261,7 @@ fn place_by_archiver(objects: &[LogObject], time: WallTime) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::LogIndex;
+    use kuberaft_types::LogIndex;
 
     use super::*;
     use crate::archive::entry_id::EntryId;

@@ -8,7 +8,7 @@
 use kuberaft_core::wall_time::{WallTime, time_of};
 use kuberaft_raft::{Entry, Payload};
 use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
-use kuberaft_types::types::{LogIndex, Revision, Term};
+use kuberaft_types::{LogIndex, Revision, Term};
 
 use crate::archive::entry_id::EntryId;
 
@@ -172,7 +172,7 @@ pub(in crate::archive) fn last_made_by(pages: &[ArchivePage], goal: WallTime) ->
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{ClusterId, FeatureLevel, LogTime, StateDigest};
+    use kuberaft_types::{ClusterId, FeatureLevel, LogTime, StateDigest};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_core::wall_time::WallTime;
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use super::route::{Evidence, Route, Router};
 use crate::archive::catalog::{Base, Catalog, Item, Soundness};

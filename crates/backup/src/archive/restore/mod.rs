@@ -8,7 +8,7 @@ use kuberaft_core::kv::Row;
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::{ReplayGoal, Replayed};
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::{ClusterId, Revision};
+use kuberaft_types::{ClusterId, Revision};
 
 use super::bugs::ArchiveBug;
 use super::catalog::{Base, Catalog, Item};

@@ -1,7 +1,7 @@
 //! Follows a route, and plans another when a file of it turns out to be unusable.
 
 use kuberaft_replica::parts::archive::{ArchiveError, ArchivePage, Replay, ReplayGoal, Replayed};
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use super::{ReplayedState, Restore, RestoreNotice};
 use crate::archive::bugs::ArchiveBug;

@@ -2,7 +2,7 @@
 
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_replica::parts::archive::ArchivePage;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::{FoundState, Restore, RestoreNotice};
 use crate::archive::bugs::ArchiveBug;

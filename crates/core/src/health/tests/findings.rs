@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kuberaft_types::internal::HealthReport;
-use kuberaft_types::types::{NodeId, Term};
+use kuberaft_types::{NodeId, Term};
 
 use super::three_voters;
 use crate::health::{

@@ -4,7 +4,7 @@ mod findings;
 mod remedies;
 
 use kuberaft_raft::{Configuration, Member};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 fn three_voters() -> Configuration {
     let member = |id: u64| (NodeId(id), Member { name: id.to_string(), ..Member::default() });

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{Instant, NodeId};
+use kuberaft_types::{Instant, NodeId};
 
 use super::three_voters;
 use crate::consensus::raft_settings;
@@ -146,7 +146,7 @@ impl Trio {
             now,
             configuration: &three_voters(),
             leader: (!faults.has_no_leader).then_some(NodeId(self.leader as u64)),
-            term: kuberaft_types::types::Term(self.transfers as u64),
+            term: kuberaft_types::Term(self.transfers as u64),
             in_touch: &[0, 1, 2].map(NodeId),
             stages,
             staleness: Some(now.since(own.probed_at)),
@@ -155,7 +155,7 @@ impl Trio {
             is_leaving: false,
             beyond_log: &[],
             low_disks: &[].into(),
-            first_entry: kuberaft_types::types::LogIndex(1),
+            first_entry: kuberaft_types::LogIndex(1),
             heard: &own.heard,
             traffic: &(0..3).map(|id| (NodeId(id), faults.traffic(now))).collect(),
         });

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_types::types::LeaseId;
+use kuberaft_types::LeaseId;
 
 use super::permission::CoverEnd;
 use super::{Access, AccessError, LoginId, Right, Role, User};

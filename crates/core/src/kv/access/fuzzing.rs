@@ -1,7 +1,7 @@
 //! What the fuzz target `submissions` runs: entries of any bytes, as a peer could forward them.
 
 use bytes::Bytes;
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime};
+use kuberaft_types::{LeaseId, LogIndex, LogTime};
 
 use super::{
     AccessChange, Declaration, DeclaredUser, LoginId, LoginStamp, Logout, Permission, Principal, ROOT,

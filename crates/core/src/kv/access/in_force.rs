@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::{Access, AccessChange, Principal, Role, TenantQuota, User};
 use crate::kv::{AccessRecord, View};

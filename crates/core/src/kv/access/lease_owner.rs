@@ -2,7 +2,7 @@
 //!
 //! Without this, any user could revoke a lease just after its grant, or lock its owner out by attaching a key to it.
 
-use kuberaft_types::types::{FeatureLevel, LeaseId};
+use kuberaft_types::{FeatureLevel, LeaseId};
 
 use super::{Principal, Requirement, User, requirements};
 use crate::kv::{Action, Command, Lease, Submission, View, Work};

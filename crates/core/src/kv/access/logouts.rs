@@ -1,6 +1,6 @@
 //! The logins that were logged out. A token proves itself by its signature, so only a replicated list can end it at every member.
 
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 
 use super::{Access, AccessError, LoginStamp, Principal};
 use crate::kv::digest::digest_bytes;

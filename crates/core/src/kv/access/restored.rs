@@ -1,6 +1,6 @@
 //! Access control in a cluster that is made of another one's data.
 
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use super::{Access, Logouts};
 use crate::kv::AccessRecord;

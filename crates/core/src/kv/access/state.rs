@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_types::types::{FeatureLevel, Revision};
+use kuberaft_types::{FeatureLevel, Revision};
 
 use super::{ByName, Logouts, Role};
 use crate::kv::follow::FollowState;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use smallvec::SmallVec;
 
 use super::{Access, InForce, TenantQuota};

@@ -7,7 +7,7 @@ mod rotation;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kuberaft_types::types::{FeatureLevel, LeaseId, LogIndex, LogTime};
+use kuberaft_types::{FeatureLevel, LeaseId, LogIndex, LogTime};
 use proptest::prelude::*;
 
 use super::AccessError::{self, *};

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use kuberaft_types::types::{LogIndex, LogTime};
+use kuberaft_types::{LogIndex, LogTime};
 
 use super::compressed::{decode_entry, outline, outline_bytes};
 use super::follow::{EMPTY_ROWS_MARK, STATE_MARK};

@@ -2,7 +2,7 @@
 //! the number of its variant and then its fields, each as in `access.rs`.
 
 use bytes::{BufMut, Bytes};
-use kuberaft_types::types::{ClusterId, LeaseId, Revision};
+use kuberaft_types::{ClusterId, LeaseId, Revision};
 
 use super::access::{Decoded, Field, fields, variants};
 use super::{Malformed, UnknownKind, take, take_u64};

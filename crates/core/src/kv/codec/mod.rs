@@ -59,7 +59,7 @@ mod role;
 mod txn;
 
 use bytes::{Buf, BufMut, Bytes};
-use kuberaft_types::types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
+use kuberaft_types::{FeatureLevel, IdempotencyKey, LeaseId, LogIndex, LogTime, Revision, Term};
 use smallvec::SmallVec;
 
 use self::Undecodable::{Malformed, UnknownKind, UnknownVersion};

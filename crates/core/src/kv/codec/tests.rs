@@ -1,6 +1,6 @@
 //! Bytes of commands and records: pinned, read back, and refused where they are malformed.
 
-use kuberaft_types::types::{Condition, RowRevision};
+use kuberaft_types::{Condition, RowRevision};
 
 use super::*;
 use crate::kv::{Compare, CompareTarget, Filter, Keys, RangeRequest, Relation, Sort, SortBy, Txn};

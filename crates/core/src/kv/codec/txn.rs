@@ -1,7 +1,7 @@
 //! The bytes of a transaction, see the table of commands.
 
 use bytes::{BufMut, Bytes};
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 use smallvec::SmallVec;
 
 use super::{

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
+use kuberaft_types::{FeatureLevel, LogIndex, LogTime};
 
 use super::*;
 use crate::kv::txn::CHANGES_MAX;

@@ -4,7 +4,7 @@
 
 use std::mem;
 
-use kuberaft_types::types::{FeatureLevel, Revision};
+use kuberaft_types::{FeatureLevel, Revision};
 
 use super::{FollowChange, MirroredChange, MirroredRevision};
 use crate::kv::{Row, View};

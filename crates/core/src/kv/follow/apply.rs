@@ -1,6 +1,6 @@
 //! Applies a [`FollowChange`], and keeps a follower or a fenced cluster from changing by itself.
 
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use super::{FollowChange, FollowFault, FollowPhase, FollowStep, SourceLink};
 use crate::kv::access::{Access, AccessChange, AccessError};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kuberaft_types::types::{ClusterId, LeaseId, Revision};
+use kuberaft_types::{ClusterId, LeaseId, Revision};
 
 use super::{FollowFault, MirroredRevision};
 use crate::kv::access::Access;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kuberaft_types::types::{LeaseId, LogIndex, Revision, RowRevision};
+use kuberaft_types::{LeaseId, LogIndex, Revision, RowRevision};
 
 use super::FollowFault;
 use crate::kv::{Keys, Lease, LeaseRecord, Row, StateRecord, Store, View};

@@ -16,7 +16,7 @@ mod mirror;
 #[cfg(test)]
 mod tests;
 
-use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex, Revision};
+use kuberaft_types::{ClusterId, FeatureLevel, LogIndex, Revision};
 
 pub use self::change::{FollowChange, FollowStep};
 pub use self::mirror::{MirroredChange, MirroredRevision, is_provisional};

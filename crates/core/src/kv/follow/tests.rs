@@ -1,6 +1,6 @@
 //! What apply guarantees, whatever a leader proposes. The simulator covers whole promotions.
 
-use kuberaft_types::types::{FeatureLevel, LeaseId, LogTime};
+use kuberaft_types::{FeatureLevel, LeaseId, LogTime};
 
 use super::*;
 use crate::kv::access::{AccessChange, Principal};

@@ -1,7 +1,7 @@
 //! What the memory quota counts, and what one entry may take.
 
 use bytes::Bytes;
-use kuberaft_types::types::{LogIndex, LogTime};
+use kuberaft_types::{LogIndex, LogTime};
 
 use super::*;
 use crate::kv::access::{AccessChange, Principal};

@@ -1,7 +1,7 @@
 //! What can be read of earlier revisions, and what a compaction leaves.
 
 use bytes::Bytes;
-use kuberaft_types::types::{LogIndex, LogTime};
+use kuberaft_types::{LogIndex, LogTime};
 
 use super::*;
 use crate::kv::{Action, Condition, Keys, RangeRequest, RevisionError, StateRecord, Store, Txn, TxnError};

@@ -2,7 +2,7 @@
 
 mod pinned;
 
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 
 use super::*;
 use crate::kv::access::{AccessChange, Declaration, DeclaredUser, Permission, ROOT, Rights};

@@ -1,7 +1,7 @@
 //! Leases as etcd has them, in its corners.
 
 use bytes::Bytes;
-use kuberaft_types::types::{Condition, LogIndex, LogTime, Revision, Term};
+use kuberaft_types::{Condition, LogIndex, LogTime, Revision, Term};
 
 use super::*;
 use crate::kv::{

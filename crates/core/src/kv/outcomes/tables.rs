@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
+use kuberaft_types::{FeatureLevel, LogIndex, LogTime};
 
 use super::{OutcomeScope, Outcomes, SCOPED};
 use crate::kv::Remembered;

@@ -1,6 +1,6 @@
 //! Repeated requests: answered as the first time, refused, or new again once their outcome is forgotten.
 
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 use super::*;
 use crate::kv::digest::mix;

@@ -1,7 +1,7 @@
 //! What a quota refuses, what it lets through, and when.
 
 use bytes::Bytes;
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, Revision};
 
 use crate::kv::{
     Action, Answer, Command, Condition, IdempotencyKey, Keys, Op, QuotaRecord, RevisionError, StateRecord,

@@ -1,7 +1,7 @@
 //! Ranges as etcd answers them, in its corners.
 
 use bytes::Bytes;
-use kuberaft_types::types::{LogIndex, LogTime};
+use kuberaft_types::{LogIndex, LogTime};
 
 use super::*;
 use crate::kv::{Action, Condition, Store, Txn};

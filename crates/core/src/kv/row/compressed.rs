@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuberaft_types::types::{LeaseId, Revision, RowRevision};
+use kuberaft_types::{LeaseId, Revision, RowRevision};
 use triomphe::ThinArc;
 
 use super::{Buffer, HEAD_BYTES, IS_COMPRESSED, KEY_AT, Row, RowHead, u32_at};

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuberaft_types::types::{LeaseId, Revision, RowRevision};
+use kuberaft_types::{LeaseId, Revision, RowRevision};
 use smallvec::SmallVec;
 use triomphe::ThinArc;
 

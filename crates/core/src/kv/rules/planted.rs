@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::time::Duration;
 
-use kuberaft_types::internal::{AccessPlant, Plant, Planted, StatePlant};
-use kuberaft_types::types::{Instant, Revision, RowRevision};
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::{Instant, Revision, RowRevision};
 
 use super::sound;
 use crate::kv::{Action, Keys, LeaseRecord, Op, Ops, RowChange, Txn};
@@ -51,7 +51,7 @@ impl StoreRules {
     }
 
     pub(in crate::kv) fn loads(self, is_cached: impl FnOnce() -> bool) -> bool {
-        if self.planted == StatePlant::OutcomeDependsOnCache.planted() {
+        if self.planted == Planted::new(Plant::OutcomeDependsOnCache) {
             is_cached()
         } else {
             SOUND.loads(is_cached)
@@ -59,7 +59,7 @@ impl StoreRules {
     }
 
     pub(in crate::kv) fn takes_copy(self, is_same: bool) -> bool {
-        SOUND.takes_copy(is_same) || StatePlant::UnverifiedPeerValue.is_in(self.planted)
+        SOUND.takes_copy(is_same) || self.planted.is(Plant::UnverifiedPeerValue)
     }
 
     pub(in crate::kv) fn count(self, there: usize, remembered: impl FnOnce() -> usize) -> usize {
@@ -109,17 +109,16 @@ impl StoreRules {
 
 /// Access control.
 impl StoreRules {
-    fn has(self, plant: AccessPlant) -> bool {
-        self.planted == Planted::in_access(plant)
+    fn has(self, plant: Plant) -> bool {
+        self.planted == Planted::new(plant)
     }
 
     pub(in crate::kv) fn guards(self, action: &Action) -> bool {
-        SOUND.guards(action)
-            && !(self.has(AccessPlant::RevokeUnchecked) && matches!(action, Action::Revoke(_)))
+        SOUND.guards(action) && !(self.has(Plant::RevokeUnchecked) && matches!(action, Action::Revoke(_)))
     }
 
     pub(in crate::kv) fn guarded(self, txn: &Txn) -> Cow<'_, Txn> {
-        if !self.has(AccessPlant::NestedUnchecked) {
+        if !self.has(Plant::NestedUnchecked) {
             return SOUND.guarded(txn);
         }
         let flat = |ops: &Ops| ops.iter().filter(|op| !matches!(op, Op::Txn(_))).cloned().collect();
@@ -131,7 +130,7 @@ impl StoreRules {
     }
 
     pub(in crate::kv) fn watched(self, keys: &Keys) -> Cow<'_, Keys> {
-        if self.has(AccessPlant::WatchChecksFirstKey) {
+        if self.has(Plant::WatchChecksFirstKey) {
             Cow::Owned(Keys::One(keys.first().to_vec().into()))
         } else {
             SOUND.watched(keys)
@@ -139,10 +138,10 @@ impl StoreRules {
     }
 
     pub(in crate::kv) fn rechecks_watches(self) -> bool {
-        SOUND.rechecks_watches() && !self.has(AccessPlant::WatchOutlivesPermission)
+        SOUND.rechecks_watches() && !self.has(Plant::WatchOutlivesPermission)
     }
 
     pub(in crate::kv) fn restores_access(self) -> bool {
-        SOUND.restores_access() && !self.has(AccessPlant::AccessForgotten)
+        SOUND.restores_access() && !self.has(Plant::AccessForgotten)
     }
 }

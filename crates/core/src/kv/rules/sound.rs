@@ -5,8 +5,8 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::{Instant, Revision, RowRevision};
+use kuberaft_plant::Planted;
+use kuberaft_types::{Instant, Revision, RowRevision};
 
 use crate::kv::{Action, Keys, LeaseRecord, Op, RowChange, Txn};
 

@@ -6,7 +6,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 use zstd_safe::{CCtx, DCtx};
 
 /// From this level on, entries, value files, snapshots and backups may hold compressed values.

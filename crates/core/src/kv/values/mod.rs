@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use cache::{CacheUsage, ValueCache};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 pub use load::{Caching, load_rows, scrub_rows, verify_values, whole_records};
 pub use repair::{
     ApplyHold, GIVE_UP_DISK_AFTER, GIVE_UP_FILE_AFTER, PeerCopy, Repairs, ValueName, ValuePeers,

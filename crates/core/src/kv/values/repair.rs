@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_types::types::{Instant, NodeId, RowRevision};
+use kuberaft_types::{Instant, NodeId, RowRevision};
 
 use super::load::{BATCH_BYTES, FailedRead, Wanted, read};
 use super::{PeerSearch, ValueError, ValueFault};

@@ -1,7 +1,7 @@
 //! A store with stubs behaves as one with whole rows.
 
 use bytes::Bytes;
-use kuberaft_types::types::{LogIndex, LogTime, NodeId};
+use kuberaft_types::{LogIndex, LogTime, NodeId};
 
 use super::*;
 use crate::kv::access::{AccessChange, Principal};
@@ -130,7 +130,7 @@ fn a_damaged_value_comes_from_the_peer_that_has_a_good_copy() {
     run(&mut other, Txn::put(key(0), value(1), Condition::Always)).unwrap();
     let peers: Arc<dyn ValuePeers> = Arc::new(TwoPeers(other.view()));
     let repairs = &home.cache.repairs;
-    repairs.enable(kuberaft_types::internal::Planted::NONE);
+    repairs.enable(kuberaft_plant::Planted::NONE);
     repairs.fetch_from(&peers);
     let intact = file.0.lock().unwrap().clone();
     let flip = |file: &MemoryFile, number: usize| file.0.lock().unwrap()[900 * number] ^= 1;
@@ -198,7 +198,7 @@ fn stored_as(stored: &[u8]) -> (Row, Arc<MemoryFile>, Arc<dyn ValuePeers>) {
     file.0.lock().unwrap().extend(stored);
     home.place(&row, 0..stored.len() as u64);
     let peers: Arc<dyn ValuePeers> = Arc::new(TwoPeers(filled(512).0.view()));
-    home.cache.repairs.enable(kuberaft_types::internal::Planted::NONE);
+    home.cache.repairs.enable(kuberaft_plant::Planted::NONE);
     home.cache.repairs.fetch_from(&peers);
     (row, file, peers)
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kuberaft_types::types::{Instant, Revision};
+use kuberaft_types::{Instant, Revision};
 
 use super::WatchHub;
 use crate::kv::{Row, RowChange, View};

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use compacted::KeptHistory;
 use interest::Interest;
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 
 use super::access::{AccessError, Need, Principal};
 use super::{Keys, RevisionError, Row, RowChange, StoreRules, View};

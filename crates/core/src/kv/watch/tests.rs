@@ -1,7 +1,7 @@
 //! What watchers receive, and which of them a change reaches.
 
 use bytes::Bytes;
-use kuberaft_types::types::{LogIndex, LogTime};
+use kuberaft_types::{LogIndex, LogTime};
 
 use super::*;
 use crate::kv::{Action, Command, Condition, Store, Txn};
@@ -258,7 +258,7 @@ fn a_watcher_crosses_the_revisions_that_a_restore_skipped_but_cannot_begin_among
 mod compacted {
     use std::time::Duration;
 
-    use kuberaft_types::types::Instant;
+    use kuberaft_types::Instant;
 
     use super::super::compacted::CompactedHistory;
     use super::*;

@@ -1,7 +1,7 @@
 //! Which nodes are added, which replace others, and which are refused.
 
 use kuberaft_raft::Member;
-use kuberaft_types::types::Session;
+use kuberaft_types::Session;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Who gives way to whom.
 
 use kuberaft_raft::{Configuration, Member};
-use kuberaft_types::types::{LogPosition, NodeId, Session, Term};
+use kuberaft_types::{LogPosition, NodeId, Session, Term};
 
 use super::*;
 use crate::membership::InitialMember;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuberaft_raft::{Configuration, Member};
-use kuberaft_types::types::{NodeId, Session};
+use kuberaft_types::{NodeId, Session};
 
 use super::*;
 

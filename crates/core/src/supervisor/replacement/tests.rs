@@ -1,7 +1,7 @@
 //! Each guard, by itself, stops the repair of member 1 of three.
 
 use kuberaft_raft::{Configuration, Member};
-use kuberaft_types::types::Term;
+use kuberaft_types::Term;
 
 use super::*;
 

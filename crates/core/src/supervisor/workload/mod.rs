@@ -30,9 +30,9 @@ mod view;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuberaft_plant::{Plant, Planted};
 use kuberaft_raft::Change;
-use kuberaft_types::internal::{Planted, StatePlant};
-use kuberaft_types::types::{Instant, LogIndex, NodeId};
+use kuberaft_types::{Instant, LogIndex, NodeId};
 
 pub use self::leaderless::{RepairStep, RolloutRepair};
 pub use self::placement::ZoneSpread;
@@ -216,9 +216,7 @@ impl Steering {
             Reconciliation::Settled => of_rollout(rollout.next(), view),
             Reconciliation::HandOver(to) => ReleaseStep::HandOver(to),
             Reconciliation::Wait { why } => match rollout.replace_idle() {
-                Some(step @ RolloutStep::Evict { .. })
-                    if !StatePlant::ScalingBlocksRollout.is_in(self.planted) =>
-                {
+                Some(step @ RolloutStep::Evict { .. }) if !self.planted.is(Plant::ScalingBlocksRollout) => {
                     of_rollout(step, view)
                 }
                 _ => ReleaseStep::ScaleDownWaits(why),

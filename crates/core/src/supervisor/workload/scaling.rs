@@ -3,9 +3,9 @@
 //! All that leave go in one change. The StatefulSet deletes all surplus pods within milliseconds; removing one by one
 //! would get stuck, since after the first removal the next one to leave may be needed for the majority.
 
+use kuberaft_plant::Plant;
 use kuberaft_raft::{Change, Configuration};
-use kuberaft_types::internal::StatePlant;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use super::view::{MemberRoll, ReleaseView};
 use crate::membership::{Reconciliation, Workload};
@@ -62,7 +62,7 @@ pub fn surplus_pods(workload: &Workload, existing: impl IntoIterator<Item = Stri
 
 /// Returns whether the data may be left to a remaining voter.
 fn is_heir(members: &MemberRoll<'_>, view: &ReleaseView, id: NodeId) -> bool {
-    if StatePlant::RelyOnDeletedPod.is_in(members.planted) {
+    if members.planted.is(Plant::RelyOnDeletedPod) {
         return members.is_caught_up(id);
     }
     members.is_able(id) && !is_deleted(view, members.name(id))

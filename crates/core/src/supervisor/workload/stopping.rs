@@ -6,8 +6,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use kuberaft_types::internal::{Planted, StatePlant};
-use kuberaft_types::types::{Instant, NodeId};
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::{Instant, NodeId};
 
 use crate::health::{FindingCode, MemberNews};
 use crate::supervisor::timers::{BUSY_LOOK_INTERVAL, LEAVE_NOTICE, POD_START_PATIENCE};
@@ -62,7 +62,7 @@ impl ExitWait {
             PodFate::Surplus | PodFate::Stays | PodFate::LosesData => {
                 self.is_surplus = Some(fate == PodFate::Surplus);
             }
-            PodFate::Unanswered if StatePlant::SilenceEndsWait.is_in(self.planted) => {
+            PodFate::Unanswered if self.planted.is(Plant::SilenceEndsWait) => {
                 self.is_surplus = Some(false);
             }
             // No answer is not an answer, so the last knowledge stands.
@@ -99,9 +99,7 @@ impl ExitWait {
     #[must_use]
     pub fn takes_clients(&self, now: Instant, replica: &ReplicaFacts, state: &MemberState) -> bool {
         let waits = self.is_surplus() || now.since(self.began) >= self.delay.max(LEAVE_NOTICE);
-        waits
-            && self.is_needed(now, replica, state)
-            && !StatePlant::SurplusTurnsClientsAway.is_in(self.planted)
+        waits && self.is_needed(now, replica, state) && !self.planted.is(Plant::SurplusTurnsClientsAway)
     }
 }
 

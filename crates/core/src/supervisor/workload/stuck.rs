@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::view::{MemberProcess, MemberRoll, PodFacts, ReleaseView};
 use crate::supervisor::timers::{POD_START_PATIENCE, POD_STUCK_AFTER};

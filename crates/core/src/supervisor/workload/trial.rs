@@ -3,7 +3,7 @@
 //! So few voters cannot try a template: the first pod that fails takes the quorum with it. So one remaining pod tries it first, while
 //! the surplus members still vote. The scale-down then waits for that pod like for any other.
 
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use super::rollout::Rollout;
 use super::view::{GracePeriod, MemberRoll, PodFacts, ReleaseView};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_plant::Planted;
 use kuberaft_raft::Configuration;
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use super::staging::{Restarts, Staging};
 use crate::health::{FindingCode, MemberNews};

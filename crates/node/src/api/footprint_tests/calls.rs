@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::{BufMut, Bytes};
 use kuberaft_core::kv::{Action, FOOTPRINT_LEVEL};
-use kuberaft_types::types::LeaseId;
+use kuberaft_types::LeaseId;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
 use serde_json::{Value, json};

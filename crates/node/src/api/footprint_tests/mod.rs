@@ -7,7 +7,7 @@ mod stored;
 
 use bytes::Bytes;
 use kuberaft_core::kv::{Op, Txn};
-use kuberaft_types::types::LeaseId;
+use kuberaft_types::LeaseId;
 
 fn txn(ops: impl IntoIterator<Item = Op>) -> Txn {
     Txn { success: ops.into_iter().collect(), ..Txn::default() }

@@ -8,7 +8,7 @@ use kuberaft_core::kv::{
     StateRecord, Store, Submission, Work,
 };
 use kuberaft_core::wall_time::{ClockReading, WallTime};
-use kuberaft_types::types::{Instant, LeaseId, LogIndex, LogTime, Term};
+use kuberaft_types::{Instant, LeaseId, LogIndex, LogTime, Term};
 
 use super::allocator::Meter;
 use super::{put, txn};
@@ -167,12 +167,9 @@ fn a_large_value_and_the_history_take_no_more_than_they_are_charged() {
     for count in SIZES {
         measuring(|member, meter| {
             // A member's cache holds the values, and is charged for them. Here nothing does.
-            let mut store = Store::at(kuberaft_types::types::Revision(u64::MAX >> 1));
+            let mut store = Store::at(kuberaft_types::Revision(u64::MAX >> 1));
             for number in 0..count as u64 {
-                let at = kuberaft_types::types::RowRevision {
-                    main: kuberaft_types::types::Revision(number + 2),
-                    sub: 0,
-                };
+                let at = kuberaft_types::RowRevision { main: kuberaft_types::Revision(number + 2), sub: 0 };
                 let key = format!("{:060}", number % 1_000);
                 let row = kuberaft_core::kv::Row::put(at, key.as_bytes(), b"", at.main, 1, LeaseId::NONE);
                 store.load(StateRecord::Row(row.as_stub(number, 4_096, 0)));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kuberaft_backup::permission_message;
 use kuberaft_core::kv::access::{AccessChange, AccessError, Permission, ROOT, Rights};
 use kuberaft_core::kv::{Keys, role_named, user_named};
-use kuberaft_types::types::Password;
+use kuberaft_types::Password;
 use tokio::time::Instant;
 use tonic::Status;
 

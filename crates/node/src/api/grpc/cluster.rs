@@ -2,7 +2,7 @@
 
 use kuberaft_core::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
 use kuberaft_runtime::{AdvertisedUrls, dialled};
-use kuberaft_types::types::{Address, NodeId, Revision};
+use kuberaft_types::{Address, NodeId, Revision};
 use tonic::Status;
 
 use super::Call;

@@ -1,7 +1,7 @@
 //! etcd's service `Election`: who of some clients leads.
 
 use futures_util::stream;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tonic::Status;
 
 use super::Call;

@@ -17,7 +17,7 @@ use futures_util::task::AtomicWaker;
 use futures_util::{FutureExt, StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Frame;
-use kuberaft_types::types::LeaseId;
+use kuberaft_types::LeaseId;
 use prost::Message;
 use tonic::Status;
 

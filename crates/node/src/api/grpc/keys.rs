@@ -6,7 +6,7 @@ use kuberaft_core::kv::{
     Compare, CompareTarget, Filter, Keys, Op, OpResult, Ops, RangeRequest, RangeResult, Relation, Row, Sort,
     SortBy, Txn, TxnResult,
 };
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 use tonic::Status;
 
 use super::late::LateMessage;

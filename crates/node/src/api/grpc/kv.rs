@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kuberaft_core::kv::{Action, Filter, Keys, Op, OpResult, RangeResult, Txn, TxnResult};
 use kuberaft_runtime::driver::{Refusal, RefusalReason};
-use kuberaft_types::types::{Consistency, Revision};
+use kuberaft_types::{Consistency, Revision};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 

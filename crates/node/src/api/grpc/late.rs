@@ -8,7 +8,7 @@ use std::vec::IntoIter;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kuberaft_core::kv::Row;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use smallvec::SmallVec;
@@ -409,7 +409,7 @@ fn put_field_head(field: u32, content_bytes: usize, out: &mut BytesMut) {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::{LeaseId, RowRevision};
+    use kuberaft_types::{LeaseId, RowRevision};
 
     use super::*;
     use crate::api::grpc::keys::key_value;

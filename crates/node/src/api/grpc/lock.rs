@@ -1,7 +1,7 @@
 //! etcd's service `Lock`.
 
 use kuberaft_core::kv::Txn;
-use kuberaft_types::types::Condition;
+use kuberaft_types::Condition;
 use tonic::Status;
 
 use super::Call;

@@ -11,7 +11,7 @@ use kuberaft_core::kv::follow::FollowChange;
 use kuberaft_core::kv::{Keys, RevisionError};
 use kuberaft_core::membership::AdminRequest;
 use kuberaft_runtime::driver::RoleName;
-use kuberaft_types::types::{Consistency, NodeId, Revision};
+use kuberaft_types::{Consistency, NodeId, Revision};
 use tokio::time::Instant;
 use tonic::Status;
 

@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::Response;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use tokio::time::Instant;
 use tonic::Status;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use kuberaft_core::kv::{Delivery, Keys, RevisionError, RowChange, WatcherId};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::codec::BufferSettings;
 use tonic::{Code, Status, Streaming};

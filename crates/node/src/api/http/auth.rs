@@ -11,7 +11,7 @@ use kuberaft_client::client::wire::{
 };
 use kuberaft_core::kv::access::{AccessChange, Principal, Right, Rights, TenantUsage};
 use kuberaft_core::kv::{role_named, user_named};
-use kuberaft_types::types::Password;
+use kuberaft_types::Password;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::Instant;

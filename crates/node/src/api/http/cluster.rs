@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, SelectAll, StreamExt};
 use kuberaft_core::membership::{MemberSilence, SilenceCause};
 use kuberaft_runtime::driver::unix_ms;
+use kuberaft_types::NodeId;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::NodeId;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, Interval, interval, sleep, timeout};
 

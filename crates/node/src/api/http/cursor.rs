@@ -7,7 +7,7 @@
 //! another member, so all use that form while such a member may be among them.
 
 use crc32c::crc32c_append;
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 
 use super::Problem;
 use super::problem::ProblemKinds;

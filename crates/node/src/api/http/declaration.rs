@@ -8,8 +8,8 @@ use kuberaft_client::client::wire::{
 use kuberaft_client::input;
 use kuberaft_core::kv::Keys;
 use kuberaft_core::kv::access::{Declaration, DeclaredUser, Permission, ROOT, Rights, TenantQuota};
+use kuberaft_types::Password;
 use kuberaft_types::internal::shown_name;
-use kuberaft_types::types::Password;
 
 use crate::service::DesiredAccess;
 

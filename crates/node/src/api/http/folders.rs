@@ -6,7 +6,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use kuberaft_client::client::wire::{KeyEntry, Text};
 use kuberaft_core::kv::Row;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use serde::Serialize;
 
 use super::cursor::ListingId;

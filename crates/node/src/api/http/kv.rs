@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kuberaft_client::client::internal::X_LEASE;
 use kuberaft_client::client::wire::{KV_PREFIX, X_CREATE_REVISION, X_REVISION, X_VERSION};
 use kuberaft_core::kv::{Action, Command, Condition, Keys, OpResult, Row, Txn, TxnResult};
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 use tokio::time::Instant;
 
 use super::problem::ProblemKinds;

@@ -5,8 +5,8 @@ use kuberaft_client::client::internal::RevokedLeases;
 use kuberaft_client::client::wire::{
     DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeaseTime, ListedLease, TTL_SECONDS_MAX,
 };
+use kuberaft_types::LeaseId;
 use kuberaft_types::internal::shown_name;
-use kuberaft_types::types::LeaseId;
 
 use super::json::{json, json_encoded, parse, read_json};
 use super::problem::ProblemKinds;

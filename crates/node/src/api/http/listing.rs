@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use kuberaft_client::client::wire::{DeletedReport, KeyEntry, KeyPage, X_REVISION};
 use kuberaft_core::kv::{Command, Keys, Op, OpResult, RangeRequest, RangeResult, Row, Sort, SortBy, Txn};
-use kuberaft_types::types::{Consistency, Revision};
+use kuberaft_types::{Consistency, Revision};
 use tokio::time::Instant;
 
 use super::cursor::ListingId;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kuberaft_client::client::wire::Text;
 use kuberaft_core::kv::{Action, Op, Txn, Work, decode_outline};
 use kuberaft_runtime::driver::{Entry, Payload};
-use kuberaft_types::types::{LogIndex, Term};
+use kuberaft_types::{LogIndex, Term};
 use serde::Serialize;
 
 use super::json::json;
@@ -120,7 +120,7 @@ fn about_txn(txn: &Txn) -> About {
 #[cfg(test)]
 mod tests {
     use kuberaft_core::kv::{Command, Condition};
-    use kuberaft_types::types::LogTime;
+    use kuberaft_types::LogTime;
 
     use super::*;
 

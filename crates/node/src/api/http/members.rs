@@ -7,7 +7,7 @@ use kuberaft_client::client::wire::{
 };
 use kuberaft_core::membership::AdminRequest;
 use kuberaft_runtime::driver::{Change, Configuration, Member, NewMember, ReplicaStatus};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use tokio::time::Instant;
 
 use super::json::{json, parse, read_json};

@@ -13,7 +13,7 @@ use kuberaft_client::input;
 use kuberaft_core::kv::{Condition, IdempotencyKey};
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_types::internal::shown_name;
-use kuberaft_types::types::{LeaseId, LogIndex, Revision};
+use kuberaft_types::{LeaseId, LogIndex, Revision};
 
 use super::Problem;
 use super::problem::ProblemKinds;

@@ -10,7 +10,7 @@ use kuberaft_client::client::internal::{QuotaUsage, RollbackReport};
 use kuberaft_client::client::wire::StatusReport;
 use kuberaft_runtime::driver::{EventStream, NextEvent, Sample, SampleStream, unix_ms};
 use kuberaft_types::internal::HealthReport;
-use kuberaft_types::types::{LogIndex, NodeId, Term};
+use kuberaft_types::{LogIndex, NodeId, Term};
 use serde::Serialize;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -120,7 +120,7 @@ pub(super) fn status_now(service: &Service) -> String {
         event.election_timeout_ms = millis(status.election_timeout);
         event.leader_silent_ms = status.leader_silent_for().map(millis);
         let begin = |start: &_| {
-            let &kuberaft_types::types::LogPosition { index, term } = start;
+            let &kuberaft_types::LogPosition { index, term } = start;
             TermStart { term, index }
         };
         event.log_terms = status.log_terms.iter().map(begin).collect();

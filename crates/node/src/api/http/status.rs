@@ -13,7 +13,7 @@ use kuberaft_client::client::wire::{
 use kuberaft_core::health::Ailment;
 use kuberaft_runtime::driver::{Handle, Member, ReplicaStatus, SupervisedReplica};
 use kuberaft_types::internal::HealthReport;
-use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
+use kuberaft_types::{FeatureLevel, LogIndex, NodeId, Revision, Term};
 use serde::Serialize;
 
 use super::json::json;

@@ -8,7 +8,7 @@ use kuberaft_client::client::wire::{
 use kuberaft_core::kv::{
     Command, Compare, CompareTarget, Keys, Op, OpResult, Ops, RangeRequest, Relation, Row, Txn, TxnResult,
 };
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 
 use super::json::{json_within, parse, read_json, reserve_for};
 use super::listing::{PAGE_KEYS_MAX, page_len};

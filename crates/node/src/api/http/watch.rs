@@ -20,7 +20,7 @@ use futures_util::{StreamExt, stream};
 use kuberaft_client::client::internal::{X_CLUSTER, X_CONTINUES, X_PROGRESS};
 use kuberaft_client::client::wire::{ChangeEntry, Text, X_REVISION};
 use kuberaft_core::kv::{Delivery, Keys, Row, RowChange};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::time::{Instant, timeout};
 
 use super::events::last_event_id;

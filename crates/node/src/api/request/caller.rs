@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kuberaft_client::tls::Wire;
-use kuberaft_types::types::Password;
+use kuberaft_types::Password;
 
 use super::headers::any_of;
 use crate::ledger::ConnectionAccount;

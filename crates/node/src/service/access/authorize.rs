@@ -10,8 +10,8 @@ use kuberaft_core::kv::View;
 use kuberaft_core::kv::access::{AccessError, Need, Principal};
 use kuberaft_core::membership::{AdminError, AdminReason};
 use kuberaft_runtime::driver::{RoleName, StoreGuard};
+use kuberaft_types::Consistency;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::Consistency;
 use tokio::time::{Instant, sleep};
 
 use super::AccessOps;

@@ -8,7 +8,7 @@ use kuberaft_core::kv::access::{
     AccessChange, AccessError, LOGOUT_LEVEL, LoginId, LoginStamp, Principal, ROOT, User,
 };
 use kuberaft_core::kv::user_named;
-use kuberaft_types::types::Password;
+use kuberaft_types::Password;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 

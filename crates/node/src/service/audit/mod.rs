@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use kuberaft_core::kv::Keys;
 use kuberaft_core::kv::access::{AccessError, Principal};
 use kuberaft_runtime::driver::WriteOutcome;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 pub use queue::AuditLog;
 pub(super) use subject::Subject;
 use tokio::time::{Instant, sleep};

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kuberaft_core::kv::access::{Requirement, Right, requirements};
 use kuberaft_core::kv::{Action, Keys, Submission, Txn, Work};
-use kuberaft_types::types::LeaseId;
+use kuberaft_types::LeaseId;
 use ring::digest::{SHA256, digest};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};

@@ -10,7 +10,7 @@ use kuberaft_core::kv::access::AccessError;
 use kuberaft_core::kv::follow::SourceLink;
 use kuberaft_core::kv::{Keys, RangeRequest, View};
 use kuberaft_runtime::driver::WriteOutcome;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::time::{Instant, sleep};
 
 use super::forwarding::unavailable;

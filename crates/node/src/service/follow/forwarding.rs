@@ -11,7 +11,7 @@ use kuberaft_core::kv::{
     Txn, TxnResult, View, Work,
 };
 use kuberaft_runtime::driver::{StoreGuard, WriteOutcome};
-use kuberaft_types::types::{Consistency, LeaseId, LogIndex, Revision};
+use kuberaft_types::{Consistency, LeaseId, LogIndex, Revision};
 use tokio::time::{Instant, timeout_at};
 
 use super::{FollowOps, Follower};

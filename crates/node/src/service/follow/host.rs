@@ -11,7 +11,7 @@ use kuberaft_core::kv::access::{AccessChange, AccessError, Principal};
 use kuberaft_core::kv::follow::{FollowChange, FollowState, FollowStep};
 use kuberaft_core::kv::{ABRIDGED_LEVEL, AbridgedRevision, Submission, SubmitError, View, Work};
 use kuberaft_runtime::driver::{Handle, Refusal, WriteSource};
-use kuberaft_types::types::{ClusterId, Revision};
+use kuberaft_types::{ClusterId, Revision};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 

@@ -9,7 +9,7 @@ use kuberaft_client::client::wire::{FollowReport, FollowStage};
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::follow::{FollowFault, FollowPhase, FollowState};
 use kuberaft_runtime::driver::unix_ms;
-use kuberaft_types::types::{LeaseId, Revision};
+use kuberaft_types::{LeaseId, Revision};
 use serde::{Deserialize, Serialize};
 
 use super::fences::left_fence;

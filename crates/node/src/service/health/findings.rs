@@ -8,8 +8,8 @@ use kuberaft_core::health::{Condition, FindingCode};
 use kuberaft_core::kv::FOOTPRINT_LEVEL;
 use kuberaft_core::supervisor::{ReplicaFacts, Survey, condition_of};
 use kuberaft_runtime::driver::{Handle, ReplicaStatus, SupervisedReplica, replica_facts, unix_ms};
+use kuberaft_types::NodeId;
 use kuberaft_types::internal::HealthReport;
-use kuberaft_types::types::NodeId;
 
 use super::HealthOps;
 use crate::service::local::space::{coming_excess, quotas};

@@ -5,7 +5,7 @@ use kuberaft_backup::rfc3339;
 use kuberaft_client::client::internal::{ChangePage, ChangesFrom, KeyChange};
 use kuberaft_client::client::wire::Text;
 use kuberaft_core::kv::{Keys, RowChange, View};
-use kuberaft_types::types::{Consistency, Revision};
+use kuberaft_types::{Consistency, Revision};
 use tokio::time::Instant;
 
 use super::KeyOps;

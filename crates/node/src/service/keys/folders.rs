@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use kuberaft_core::kv::{Keys, RangeRequest, Row, View};
-use kuberaft_types::types::{Consistency, Revision};
+use kuberaft_types::{Consistency, Revision};
 use tokio::time::Instant;
 
 use super::KeyOps;

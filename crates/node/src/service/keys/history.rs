@@ -9,7 +9,7 @@ use kuberaft_core::kv::access::Need;
 use kuberaft_core::kv::{Keys, RevisionError, Row, RowChange, TimeError, View};
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_runtime::driver::wall_time;
-use kuberaft_types::types::{Consistency, Revision};
+use kuberaft_types::{Consistency, Revision};
 use tokio::time::Instant;
 
 use super::KeyOps;

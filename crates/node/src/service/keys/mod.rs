@@ -17,7 +17,7 @@ use kuberaft_core::kv::{
     Txn, TxnError, TxnLimits, TxnResult, View, Work,
 };
 use kuberaft_runtime::driver::StoreGuard;
-use kuberaft_types::types::{Consistency, Revision, SMALL_REQUEST_BYTES};
+use kuberaft_types::{Consistency, Revision, SMALL_REQUEST_BYTES};
 use tokio::time::Instant;
 
 use self::history::check_retained;

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use kuberaft_client::client::internal::{SizeReport, SizeRow};
 use kuberaft_client::client::wire::Text;
 use kuberaft_core::kv::{Keys, Row, View};
+use kuberaft_types::Consistency;
 use kuberaft_types::internal::key_group;
-use kuberaft_types::types::Consistency;
 use tokio::time::Instant;
 
 use super::KeyOps;

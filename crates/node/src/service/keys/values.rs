@@ -3,7 +3,7 @@
 use kuberaft_core::health::Ailment;
 use kuberaft_core::kv::access::Principal;
 use kuberaft_core::kv::{Caching, Command, Row, Store, Submission, Txn, ValueError, Work, load_rows};
-use kuberaft_types::types::LogTime;
+use kuberaft_types::LogTime;
 use tokio::time::Instant;
 
 use super::{KeyOps, long_reads};

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use kuberaft_client::metrics::Metrics;
 use kuberaft_runtime::driver::Handle;
-use kuberaft_types::types::{FeatureLevel, NodeId};
+use kuberaft_types::{FeatureLevel, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 
 use kuberaft_core::supervisor::LOADING;
 use kuberaft_runtime::driver::{Handle, Refusal, StoreGuard, WriteOutcome};
-use kuberaft_types::types::Consistency;
+use kuberaft_types::Consistency;
 use tokio::time::{Instant, timeout_at};
 
 use super::LocalReplica;

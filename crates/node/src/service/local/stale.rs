@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kuberaft_core::kv::{Op, Txn};
 use kuberaft_runtime::driver::RoleName;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::time::Instant;
 
 use super::LocalReplica;

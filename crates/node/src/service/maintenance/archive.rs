@@ -9,7 +9,7 @@ use kuberaft_core::bulletin::ArchiveId;
 use kuberaft_core::health::ArchiveNews;
 use kuberaft_core::supervisor::News;
 use kuberaft_runtime::driver::unix_ms;
-use kuberaft_types::types::{ClusterId, LogIndex};
+use kuberaft_types::{ClusterId, LogIndex};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

@@ -7,7 +7,7 @@ use std::thread;
 use kuberaft_core::kv::View;
 use kuberaft_runtime::driver::Handle;
 use kuberaft_runtime::time_slice::in_background;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::sync::watch;
 
 use super::MaintenanceOps;

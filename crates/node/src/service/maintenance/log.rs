@@ -4,7 +4,7 @@ use kuberaft_core::kv::Command;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, Principal};
 use kuberaft_core::wall_time::without_time;
 use kuberaft_runtime::driver::{Entry, LogPage, Payload};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use tokio::time::Instant;
 
 use super::MaintenanceOps;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use kuberaft_runtime::driver::{NextEvent, Save, unix_ms};
 use kuberaft_runtime::time_slice::in_background;
-use kuberaft_types::types::{ClusterId, Consistency, Revision};
+use kuberaft_types::{ClusterId, Consistency, Revision};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, oneshot};

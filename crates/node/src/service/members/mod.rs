@@ -16,7 +16,7 @@ use kuberaft_core::membership::{
 use kuberaft_runtime::MemberUrls;
 use kuberaft_runtime::driver::{Configuration, Handle, NewMember, ReplicaStatus};
 use kuberaft_types::internal::{Backoff, shown_name};
-use kuberaft_types::types::{FeatureLevel, LogIndex, NodeId};
+use kuberaft_types::{FeatureLevel, LogIndex, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::local::{LocalReplica, MemberLookup, started};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kuberaft_core::membership::{AdminError, AdminReason, AdminRequest, Reservation};
 use kuberaft_runtime::driver::Change;
-use kuberaft_types::types::{LogIndex, NodeId};
+use kuberaft_types::{LogIndex, NodeId};
 use tokio::time::Instant;
 
 use super::MemberOps;

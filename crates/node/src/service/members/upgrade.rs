@@ -4,7 +4,7 @@ use kuberaft_client::client::internal::RollbackReport;
 use kuberaft_core::bulletin::Finalization;
 use kuberaft_core::membership::{AdminError, AdminReason, AdminRequest};
 use kuberaft_runtime::driver::{Change, Configuration, Handle, ReplicaStatus};
-use kuberaft_types::types::{FeatureLevel, LogIndex};
+use kuberaft_types::{FeatureLevel, LogIndex};
 use tokio::time::Instant;
 
 use super::MemberOps;

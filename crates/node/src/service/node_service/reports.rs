@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use kuberaft_runtime::driver::{Handle, ReplicaStatus};
 use kuberaft_runtime::supervision::ThreadMonitor;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use super::Service;
 use crate::logging;

@@ -11,7 +11,7 @@ use kuberaft_core::kv::access::{AccessChange, AccessError};
 use kuberaft_core::kv::follow::{FollowChange, FollowFault, FollowState, SourceLink};
 use kuberaft_core::membership::first_revision;
 use kuberaft_runtime::driver::unix_ms;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::time::{Instant, timeout_at};
 
 use super::access::AccessOps;

@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use kuberaft_client::client::wire::{FollowReport, FollowStage};
 use kuberaft_core::kv::follow::FollowState;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 

@@ -11,8 +11,8 @@ use kuberaft_core::kv::{
     BOUND_LEVEL, COMPRESSION_LEVEL, Command, Submission, SubmitError, TxnError, TxnResult, Work, with_bound,
 };
 use kuberaft_runtime::driver::{Refusal, RefusalReason, WriteOutcome};
+use kuberaft_types::Revision;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::Revision;
 use tokio::time::{Instant, sleep};
 
 use self::compression::uncompressed;

@@ -17,7 +17,7 @@ use kuberaft_core::kv::{
 };
 use kuberaft_runtime::driver::WriteOutcome;
 use kuberaft_types::internal::Backoff;
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 
 #[cfg(not(feature = "fuzzing"))]
 use self::unchanged as still_own;

@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kuberaft_core::kv::View;
 use kuberaft_runtime::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 use tokio::time::{sleep, timeout};
 
 use super::QueueOps;

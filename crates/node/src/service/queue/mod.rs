@@ -14,7 +14,7 @@ use kuberaft_core::kv::{
     Compare, CompareTarget, Filter, Keys, Op, Ops, RangeRequest, Relation, Row, RowChange, Sort, SortBy, Txn,
 };
 use kuberaft_runtime::HeldKey;
-use kuberaft_types::types::{Consistency, LeaseId, Revision, RowRevision};
+use kuberaft_types::{Consistency, LeaseId, Revision, RowRevision};
 
 use self::claim::Claim;
 use self::holds::Holds;

@@ -13,7 +13,7 @@ use kuberaft_core::kv::access::{
     Access, AccessChange, AccessError, Declaration, Need, Principal, Right, Role, TenantUsage, User,
 };
 use kuberaft_core::kv::{Keys, View, user_named};
-use kuberaft_types::types::{Consistency, Password, Revision};
+use kuberaft_types::{Consistency, Password, Revision};
 use tokio::time::Instant;
 
 use self::differences::{differences, effects};

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use kuberaft_core::kv::CompactedHistory;
 use kuberaft_runtime::driver::Handle;
-use kuberaft_types::types;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -62,8 +61,8 @@ impl Compactions {
         }
     }
 
-    fn now(&self) -> types::Instant {
-        types::Instant(0).after(self.started.elapsed())
+    fn now(&self) -> kuberaft_types::Instant {
+        kuberaft_types::Instant(0).after(self.started.elapsed())
     }
 
     /// Gives the hub what apply has compacted so far.

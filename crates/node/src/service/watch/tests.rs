@@ -5,7 +5,6 @@ use std::thread;
 use futures_util::FutureExt;
 use kuberaft_core::kv::{Condition, Op, Txn};
 use kuberaft_runtime::driver::MemoryReplica;
-use kuberaft_types::types;
 
 use super::*;
 use crate::service::{Service, ServiceSettings, TXN_OPS_MAX};
@@ -55,7 +54,7 @@ async fn watchers_of_a_large_revision_take_turns_and_others_do_not_wait() {
     let put = |key: &String| Op::Put {
         key: key.clone().into(),
         value: Some("".into()),
-        lease: Some(types::LeaseId(0)),
+        lease: Some(kuberaft_types::LeaseId(0)),
     };
     let keys: Vec<_> = (0..10_000).map(|number| format!("many/{number}")).collect();
     for chunk in keys.chunks(TXN_OPS_MAX) {

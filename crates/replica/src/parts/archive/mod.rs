@@ -17,7 +17,7 @@ pub(super) mod replay;
 #[cfg(test)]
 mod tests;
 
-use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex};
+use kuberaft_types::{ClusterId, FeatureLevel, LogIndex};
 pub use page::{ArchivePage, PageHead, StateStamp};
 pub use replay::{Replay, ReplayGoal, Replayed};
 

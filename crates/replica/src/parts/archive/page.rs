@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes, TryGetError};
 use crc32c::crc32c;
 use kuberaft_core::consensus::entry_bytes;
 use kuberaft_raft::{Entry, Payload};
-use kuberaft_types::types::{ClusterId, FeatureLevel, LogIndex, LogTime, Revision, StateDigest, Term};
+use kuberaft_types::{ClusterId, FeatureLevel, LogIndex, LogTime, Revision, StateDigest, Term};
 
 use super::ArchiveError;
 

@@ -9,7 +9,7 @@ use kuberaft_core::kv::follow::FollowChange;
 use kuberaft_core::kv::{Row, StateRecord, Store, Submission, Work};
 use kuberaft_core::wall_time::{WallTime, time_of, with_time};
 use kuberaft_raft::{ApplyInput, Committed, Entry, Payload};
-use kuberaft_types::types::{ClusterId, LogIndex, Revision};
+use kuberaft_types::{ClusterId, LogIndex, Revision};
 
 use super::{ArchiveError, ArchivePage, StateStamp};
 use crate::parts::snapshot::file::{FileError, SnapshotReader};

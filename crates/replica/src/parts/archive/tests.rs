@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kuberaft_core::kv::{Action, Command, Condition, Txn};
 use kuberaft_raft::{ApplyInput, Committed, Entry, Payload};
-use kuberaft_types::types::{LeaseId, LogTime, NodeId, Revision, Term};
+use kuberaft_types::{LeaseId, LogTime, NodeId, Revision, Term};
 
 use super::*;
 use crate::parts::snapshot::PendingLoads;

@@ -4,7 +4,7 @@ use std::iter;
 
 use bytes::Bytes;
 use kuberaft_core::kv::{Condition, Store, Txn};
-use kuberaft_types::types::{LogIndex, LogTime, Term};
+use kuberaft_types::{LogIndex, LogTime, Term};
 
 use super::*;
 use crate::storage::state::{LiveState, StagingArea};

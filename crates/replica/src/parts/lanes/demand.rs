@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 /// A source is remembered for one to two of these after its last write.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use kuberaft_core::kv::command_bytes;
 use kuberaft_raft::Proposal;
-use kuberaft_types::types::{Instant, ProposalId, SMALL_REQUEST_BYTES};
+use kuberaft_types::{Instant, ProposalId, SMALL_REQUEST_BYTES};
 
 use self::demand::Demands;
 use self::window::{AppliedBatch, Slack, Window};

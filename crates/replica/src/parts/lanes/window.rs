@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 /// The window closes after this many baselines without an empty lane, which costs about a percent of the time.
 const PROBE_AFTER: u32 = 1024;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use kuberaft_core::consensus::KV_COMMANDS;
 use kuberaft_core::kv::StateRecord;
+use kuberaft_plant::{Plant, Planted};
 use kuberaft_raft::{ApplyInput, Committed, Entry, HardState, IndexedConfigurations, SettingsError};
-use kuberaft_types::internal::{Plant, Planted, StatePlant};
-use kuberaft_types::types::{FeatureLevel, Instant, LogIndex, LogPosition, NodeId};
+use kuberaft_types::{FeatureLevel, Instant, LogIndex, LogPosition, NodeId};
 pub use survivor::{Survivor, SurvivorError, survivor};
 
 use super::snapshot::Shelf;
@@ -207,7 +207,7 @@ fn replay<F: Files, S: CheckpointStore>(
     state: &mut S,
     planted: Planted,
 ) -> Result<(), RecoveryError> {
-    let frees_log = !StatePlant::ReplayKeepsLog.is_in(planted);
+    let frees_log = !planted.is(Plant::ReplayKeepsLog);
     // The log is freed a segment at a time, so a larger piece would need more room than the budget holds.
     let piece_bytes = PIECE_BYTES.min(wal.segment_bytes() as usize);
     while apply.applied() < through {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kuberaft_core::kv::{Submission, View};
 use kuberaft_raft::{ApplyInput, Committed, Entry, HardState, Payload, Snapshot};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::{PIECE_BYTES, StoredReplica};
 use crate::parts::shared_store::read_store;

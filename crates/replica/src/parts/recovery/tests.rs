@@ -10,7 +10,7 @@ use kuberaft_core::kv::{Command, Condition, Txn};
 use kuberaft_raft::{
     Append, AppendEntries, Configuration, Event, HardState, LogInput, Member, Payload, Proposal, Signal,
 };
-use kuberaft_types::types::{ClusterId, IoId, LogTime, ProposalId, Session, Term};
+use kuberaft_types::{ClusterId, IoId, LogTime, ProposalId, Session, Term};
 
 use super::*;
 use crate::parts::{CoreOutput, LogOutput};

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kuberaft_core::kv::{ExpandedBytes, StateRecord, View};
 use kuberaft_raft::Snapshot;
-use kuberaft_types::types::{NodeId, Session, Term};
+use kuberaft_types::{NodeId, Session, Term};
 
 use super::{CHUNK_BYTES, Chunk, Header};
 
@@ -114,9 +114,9 @@ impl fmt::Debug for Cut {
 impl Cut {
     /// For tests: the state of so many keys with values of 60,000 bytes, at this entry, for node 2.
     #[must_use]
-    pub fn sample(keys: u64, term: Term, position: kuberaft_types::types::LogPosition) -> Self {
+    pub fn sample(keys: u64, term: Term, position: kuberaft_types::LogPosition) -> Self {
         use kuberaft_core::kv::{Condition, Store, Txn};
-        use kuberaft_types::types::{LogIndex, LogTime};
+        use kuberaft_types::{LogIndex, LogTime};
 
         let mut store = Store::default();
         for index in 1..=keys {

@@ -18,7 +18,7 @@ use bytes::{BufMut, Bytes};
 use crc32c::crc32c_append;
 use kuberaft_core::kv::{COMPRESSION_LEVEL, MigratedState, StateRecord, View};
 use kuberaft_raft::{Configuration, Snapshot};
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Session};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -468,7 +468,7 @@ impl<R: Read> ChecksumReader<R> {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_types::types::Term;
+    use kuberaft_types::Term;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use crc32c::crc32c;
 use kuberaft_core::kv::{Command, Condition, IdempotencyKey, StateRecord, Store, Txn};
 use kuberaft_raft::Snapshot;
 use kuberaft_types::fuzz_input::Input;
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Session, Term};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Session, Term};
 
 use super::file::{FileError, Save, SnapshotReader};
 use super::{Chunk, Cut, Header, IncomingSnapshot, ReceivedSnapshot};

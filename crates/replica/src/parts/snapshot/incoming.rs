@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kuberaft_core::kv::{
     COMPRESSION_LEVEL, IdempotencyKey, LeaseRecord, MigratedState, RecordDigest, Remembered, Row, StateRecord,
 };
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, NodeId, Revision, RowRevision};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, NodeId, Revision, RowRevision};
 
 use super::{CHUNK_BYTES_MAX, Chunk, Header, ReceivedSnapshot, SnapshotRefused};
 use crate::storage::StorageError;

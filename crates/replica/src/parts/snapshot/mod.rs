@@ -24,7 +24,7 @@ use bytes::Bytes;
 pub use cut::Cut;
 pub use incoming::IncomingSnapshot;
 use kuberaft_raft::Snapshot;
-use kuberaft_types::types::{LogPosition, NodeId, Revision, Session, Term};
+use kuberaft_types::{LogPosition, NodeId, Revision, Session, Term};
 pub use receiving::Receiving;
 pub use sending::Sending;
 pub use shelf::{PendingLoads, ReceivedSnapshot, Shelf};

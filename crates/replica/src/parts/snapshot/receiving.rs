@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kuberaft_core::supervisor::{DiskBudget, SnapshotGate, SnapshotIntake};
 use kuberaft_raft::Event;
-use kuberaft_types::types::{Instant, NodeId, Term};
+use kuberaft_types::{Instant, NodeId, Term};
 
 use super::{Chunk, Header, IncomingSnapshot, ReceivedSnapshot, Shelf, SnapshotRefused};
 use crate::storage::StorageError;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::kv::Store;
 use kuberaft_raft::Snapshot;
-use kuberaft_types::types::{Revision, StagedId};
+use kuberaft_types::{Revision, StagedId};
 
 use crate::storage::StorageError;
 

@@ -9,7 +9,7 @@ use kuberaft_core::kv::{
     Store, Txn,
 };
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::{LeaseId, LogIndex, LogPosition, LogTime, RowRevision};
+use kuberaft_types::{LeaseId, LogIndex, LogPosition, LogTime, RowRevision};
 
 use super::*;
 use crate::storage::StorageError;

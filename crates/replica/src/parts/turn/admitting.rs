@@ -1,7 +1,7 @@
 //! The dispatcher's side of admission control: writes enter their lanes, and give their room back.
 
 use kuberaft_raft::{Proposal, Refusal, RefusalReason, RoleName};
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::{ApplyingWrites, Dispatcher, Waiters, WriteStages};
 use crate::parts::lanes::{Arrival, Ticket};

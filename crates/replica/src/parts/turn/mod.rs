@@ -19,7 +19,7 @@ use kuberaft_raft::{
     AdminRefusal, ApplyInput, Change, Event, HaltReason, LogInput, Message, Observation, Proposal, Refusal,
     RoleName,
 };
-use kuberaft_types::types::{Instant, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
+use kuberaft_types::{Instant, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
 
 pub use super::lanes::{LaneLimits, WriteSource};
 use super::lanes::{Lanes, Ticket};

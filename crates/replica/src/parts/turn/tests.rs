@@ -8,7 +8,7 @@ use kuberaft_core::kv::{Command, Condition, Txn};
 use kuberaft_raft::{
     Append, Configuration, Entry, HardState, Member, Payload, RecoveredState, RefusalReason, Settings, Signal,
 };
-use kuberaft_types::types::{LogPosition, LogTime, Session, Term};
+use kuberaft_types::{LogPosition, LogTime, Session, Term};
 
 use super::*;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kuberaft_core::kv::access::{AccessChange, Principal};
 use kuberaft_core::kv::{Submission, Work};
 use kuberaft_raft::internal::{Advice, Input};
-use kuberaft_types::types::{Instant, LogIndex, NodeId};
+use kuberaft_types::{Instant, LogIndex, NodeId};
 
 use super::{Dispatcher, Waiters};
 use crate::parts::disk_policy::{DiskRoom, LogExtent};

@@ -1,6 +1,6 @@
 //! What was done to a node's data other than by a running node: recorded in the data itself.
 
-use kuberaft_types::types::{ClusterId, LogPosition, NodeId};
+use kuberaft_types::{ClusterId, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::super::StorageError;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use kuberaft_core::health::RepairRecord;
 use kuberaft_core::supervisor::Loss;
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::{LogIndex, LogPosition, NodeId};
+use kuberaft_types::{LogIndex, LogPosition, NodeId};
 use rustix::io::Errno;
 
 use super::overtaken::{CONTACTS, fork_path, successor_path, write};

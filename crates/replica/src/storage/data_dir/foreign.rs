@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use kuberaft_core::kv::access::AccessChange;
 use kuberaft_core::kv::{Action, Command, Submission, Work};
 use kuberaft_raft::EntryKind;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::{DataDir, nearby};
 use crate::storage::StorageError;

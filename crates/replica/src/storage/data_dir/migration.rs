@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use kuberaft_core::consensus::entry_bytes;
 use kuberaft_raft::AppendEntries;
-use kuberaft_types::types::{IoId, LogIndex};
+use kuberaft_types::{IoId, LogIndex};
 
 use super::set_aside::{finish, rename};
 use super::{BootstrapIntent, FORMAT, INTENT, Identity, audit, exists, prepare, sync};

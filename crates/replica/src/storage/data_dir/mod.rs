@@ -53,7 +53,7 @@ pub use audit::{AuditRecord, Cause};
 pub(in crate::storage) use damaged::place_for_damaged_state;
 pub use foreign::refuse_foreign;
 use kuberaft_raft::{AppendEntries, Configuration};
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 pub use place::Place;
 pub use remade::{NewData, Remake, claim_empty, is_empty};
 use serde::{Deserialize, Serialize};

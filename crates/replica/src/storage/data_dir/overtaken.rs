@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use kuberaft_types::types::{ClusterId, LogIndex};
+use kuberaft_types::{ClusterId, LogIndex};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

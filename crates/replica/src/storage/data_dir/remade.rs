@@ -15,7 +15,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kuberaft_raft::AppendEntries;
-use kuberaft_types::types::{ClusterId, NodeId};
+use kuberaft_types::{ClusterId, NodeId};
 
 use super::super::descriptors::wait_for;
 use super::super::files::OsFiles;

@@ -16,7 +16,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use kuberaft_types::types::{ClusterId, LogIndex, NodeId};
+use kuberaft_types::{ClusterId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::super::wal::Options;

@@ -18,7 +18,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use super::foreign::quoted;

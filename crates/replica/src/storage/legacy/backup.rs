@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kuberaft_core::kv::{MigratedState, OpResult, Remembered, StateRecord, Store, View, legacy_digest};
 use kuberaft_raft::Snapshot;
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::records::decode_chunk;
 

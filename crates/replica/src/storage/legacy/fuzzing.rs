@@ -5,7 +5,7 @@ use crc32c::crc32c;
 use kuberaft_core::kv::{Command, MigratedState, Store};
 use kuberaft_raft::Snapshot;
 use kuberaft_types::fuzz_input::Input;
-use kuberaft_types::types::{LogIndex, LogPosition, LogTime, Revision, Term};
+use kuberaft_types::{LogIndex, LogPosition, LogTime, Revision, Term};
 
 use super::backup::LegacyBackup;
 use super::log::{HEADER_BYTES, decode_command, decode_header};

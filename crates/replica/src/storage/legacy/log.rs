@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crc32c::crc32c;
 use kuberaft_core::kv::{Command, Condition, IdempotencyKey, Txn};
 use kuberaft_raft::{EntryKind, HardState, Payload};
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
 
 use super::at_migrated_level;
 use super::records::{UNKNOWN_KIND, take_bytes, take_u8, take_u32, take_u64};

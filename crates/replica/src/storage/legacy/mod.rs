@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(crate) use backup::{BACKUP_FORMAT, LegacyBackup};
 use kuberaft_core::kv::{MigratedState, Store};
 use kuberaft_raft::{Configuration, Entry, HardState, Payload};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 pub(super) use log::{inspect_log, is_legacy_log};
 pub(super) use records::decode_stored;
 

@@ -11,7 +11,7 @@
 
 use bytes::{Buf, Bytes};
 use kuberaft_core::kv::{OpResult, Remembered, Row, StateRecord, TxnResult};
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 pub(super) const CUT_SHORT: &str = "cut short";
 pub(super) const UNKNOWN_KIND: &str = "unknown kind";

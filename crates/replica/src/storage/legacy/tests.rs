@@ -5,7 +5,7 @@ use kuberaft_core::kv::{
     Command, Condition, IdempotencyKey, MigratedState, StateRecord, Store, Txn, TxnError,
 };
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{LogIndex, LogTime, Revision};
+use kuberaft_types::{LogIndex, LogTime, Revision};
 
 use super::log::decode_command;
 

@@ -14,7 +14,7 @@
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 use kuberaft_core::kv::StateRecord;
-use kuberaft_types::types::{LogIndex, Revision, RowRevision};
+use kuberaft_types::{LogIndex, Revision, RowRevision};
 
 use super::Contents;
 use super::values::{BlockItem, COMPRESSED_STUB, DIGEST_STUB, OFFSET_STUB, RowStub, STUB, large_row};

@@ -7,7 +7,7 @@ use kuberaft_core::kv::{
     LeaseRecord, OpResult, QuotaRecord, RangeResult, Remembered, Row, StateRecord, TxnResult,
 };
 use kuberaft_types::fuzz_input::Input;
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, Revision, RowRevision};
 
 use super::Contents;
 use super::blocks::{Block, BlockReader};

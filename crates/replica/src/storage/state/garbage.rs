@@ -5,7 +5,7 @@
 //! error on one side makes the other side look dead, so it leads to the next survey.
 
 use kuberaft_core::kv::{Row, StateRecord, StoredBytes};
-use kuberaft_types::types::RowRevision;
+use kuberaft_types::RowRevision;
 
 use super::LiveState;
 use super::value_files::CollectionGoal;

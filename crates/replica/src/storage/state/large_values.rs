@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::kv::Row;
-use kuberaft_types::types::RowRevision;
+use kuberaft_types::RowRevision;
 use serde::{Deserialize, Serialize};
 
 use super::value_files::{RecordedFile, ValueFiles, ValueReader};
@@ -128,7 +128,7 @@ impl LargeValues {
         if self.single.size_bytes() > 0 {
             return self.marks().first().map(|(revision, _)| *revision);
         }
-        let beyond_all = RowRevision { main: kuberaft_types::types::Revision(u64::MAX), sub: u32::MAX };
+        let beyond_all = RowRevision { main: kuberaft_types::Revision(u64::MAX), sub: u32::MAX };
         Some(self.files.first_revision().unwrap_or(beyond_all))
     }
 

@@ -79,7 +79,7 @@ pub fn value_file_bytes(reserve_bytes: u64) -> u64 {
 }
 
 use kuberaft_raft::Configuration;
-use kuberaft_types::types::{LogIndex, LogPosition, LogTime, Revision};
+use kuberaft_types::{LogIndex, LogPosition, LogTime, Revision};
 
 use self::large_values::RecordedValues;
 

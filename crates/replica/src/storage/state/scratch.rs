@@ -12,7 +12,7 @@ use std::sync::Arc;
 use kuberaft_core::kv::{
     LARGE_VALUE_BYTES, StateRecord, Store, ValueCache, ValueError, ValueFault, ValueHome, ValueSource,
 };
-use kuberaft_types::types::Revision;
+use kuberaft_types::Revision;
 
 use super::value_files::homes::read_ranges;
 

@@ -1,7 +1,7 @@
 //! What a replica needs of the place where its checkpoints go.
 
 use kuberaft_core::kv::{StateRecord, StoredBytes, ValueCache, View};
-use kuberaft_types::types::LogPosition;
+use kuberaft_types::LogPosition;
 
 use super::blocks::Last;
 use super::{Checkpoint, DiskPressure};

@@ -24,7 +24,7 @@
 use std::path::{Path, PathBuf};
 
 use kuberaft_raft::HardState;
-use kuberaft_types::types::{LogIndex, LogPosition};
+use kuberaft_types::{LogIndex, LogPosition};
 
 use super::positions::Positions;
 use super::segment::{self, Segment};

@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use crc32c::crc32c_append;
 use kuberaft_raft::{Entry, HardState, Payload};
-use kuberaft_types::types::{ClusterId, GroupId, LogIndex, LogPosition, LogTime, NodeId, Term};
+use kuberaft_types::{ClusterId, GroupId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::Owner;
 

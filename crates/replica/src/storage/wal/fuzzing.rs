@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use kuberaft_raft::{AppendEntries, Entry, HardState, Payload};
 use kuberaft_types::fuzz_input::Input;
-use kuberaft_types::types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
+use kuberaft_types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::format::{self, RecordContent, SegmentHeader};
 use super::{Options, Owner, Wal, inspect, segment};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use kuberaft_raft::{Entry, HardState};
-use kuberaft_types::types::{LogIndex, LogPosition};
+use kuberaft_types::{LogIndex, LogPosition};
 
 use super::format::{DecodeHeader, SegmentHeader, WalRecord};
 use super::scan::{ScannedRecord, scan_with};

@@ -59,7 +59,7 @@ pub(super) use format::{HeaderError, SegmentHeader};
 pub use inspect::{Inspected, LogRecord, StoredEntry, inspect};
 pub(super) use inspect::{inspect_with, read_entries};
 use kuberaft_raft::{AppendEntries, Entry, HardState, IndexedConfigurations};
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId};
 pub use rules::Rules;
 pub use scrub::{DamagedSegment, Pacer, Scrub};
 pub use segment::Preparation;

@@ -1,6 +1,6 @@
 //! Which entries the log holds, of which term, in which record: the log's index in memory.
 
-use kuberaft_types::types::{LogIndex, LogPosition, Term};
+use kuberaft_types::{LogIndex, LogPosition, Term};
 
 /// Where a record with entries stands. One for each such record, so kept small.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

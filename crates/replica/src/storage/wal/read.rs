@@ -2,7 +2,7 @@
 
 use kuberaft_core::consensus::entry_bytes;
 use kuberaft_raft::Entry;
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::Wal;
 use super::format::{self, ParsedRecord, WalRecord};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use kuberaft_raft::{Entry, HardState};
-use kuberaft_types::types::{LogIndex, LogTime, Term};
+use kuberaft_types::{LogIndex, LogTime, Term};
 
 use super::format::{
     self, ALIGNMENT, HEADER_BLOCK_BYTES, ParsedRecord, RecordContent, RecordHeader, SegmentHeader,

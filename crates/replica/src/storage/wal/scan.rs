@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kuberaft_raft::{Configuration, EntryKind, HardState, IndexedConfigurations};
-use kuberaft_types::types::{LogIndex, LogTime};
+use kuberaft_types::{LogIndex, LogTime};
 
 use super::format::{
     ALIGNMENT, DecodeHeader, EntryView, HEADER_BLOCK_BYTES, HeaderError, NUMBER_MAX, ParsedRecord,

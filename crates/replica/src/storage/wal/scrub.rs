@@ -7,7 +7,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 
 use super::format::{self, ALIGNMENT, HEADER_BLOCK_BYTES, ParsedRecord, SegmentHeader};
 use super::{Owner, Wal, segment};

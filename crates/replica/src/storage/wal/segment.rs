@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Weak;
 
 use kuberaft_raft::HardState;
-use kuberaft_types::types::{LogIndex, LogPosition};
+use kuberaft_types::{LogIndex, LogPosition};
 
 use super::format::{HEADER_BLOCK_BYTES, SegmentHeader};
 use crate::storage::StorageError;

@@ -6,7 +6,7 @@ use kuberaft_replica::parts::LogOutput;
 use kuberaft_replica::parts::snapshot::ReceivedSnapshot;
 use kuberaft_replica::storage::Checkpoint;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStagingArea, StagingArea};
-use kuberaft_types::types::{IoId, LogIndex, NodeId, StagedId};
+use kuberaft_types::{IoId, LogIndex, NodeId, StagedId};
 
 use super::{Model, Node, recorder};
 

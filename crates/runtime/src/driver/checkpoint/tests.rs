@@ -9,7 +9,7 @@ use kuberaft_core::kv::{Condition, Row, StateRecord, Store, Txn};
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir};
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, Term};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, Term};
 
 use super::*;
 

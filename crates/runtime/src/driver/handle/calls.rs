@@ -7,7 +7,7 @@ use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv;
 use kuberaft_core::kv::{SubmitResult, ValueCache};
 use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
-use kuberaft_types::types::{LogIndex, Revision};
+use kuberaft_types::{LogIndex, Revision};
 use tokio::sync::oneshot;
 
 use super::{GRACE, Handle, Refusal, ReplicaStatus, RoleName, Save, WriteSource, await_answer};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crossbeam_channel::Receiver;
 use kuberaft_core::consensus::FEATURE_LEVEL;
 use kuberaft_core::kv::{Action, Command, Op, OpResult, Submission, Txn, TxnResult, View, Work, bound_of};
-use kuberaft_types::types::{IdempotencyKey, LogIndex, LogTime, NodeId, Term};
+use kuberaft_types::{IdempotencyKey, LogIndex, LogTime, NodeId, Term};
 use tokio::sync::oneshot;
 
 use super::MemoryReplica;

@@ -7,7 +7,7 @@ use kuberaft_raft::Event;
 use kuberaft_replica::storage::DataDir;
 use kuberaft_replica::storage::data_dir::OpenedData;
 use kuberaft_replica::storage::wal::Options;
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, Term};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, Term};
 
 use super::*;
 use crate::driver::shutdown;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuberaft_raft::{Configuration, Member};
-use kuberaft_types::types::{FeatureLevel, LogTime, NodeId};
+use kuberaft_types::{FeatureLevel, LogTime, NodeId};
 use prost::Message as _;
 
 use super::*;

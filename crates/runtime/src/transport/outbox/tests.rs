@@ -2,7 +2,7 @@
 
 use std::task::Wake;
 
-use kuberaft_types::types::ReadId;
+use kuberaft_types::ReadId;
 
 use super::*;
 
@@ -90,7 +90,7 @@ fn refuses_what_no_peer_would_take() {
     let _frames = outbox.open(proto::Frame::default());
     assert_eq!(outbox.push(forward(&[ENTRY_BYTES_MAX + 1])), Err(SendError::TooLarge));
     outbox.push(forward(&[ENTRY_BYTES_MAX])).unwrap();
-    let answers = vec![(ProposalId(1), Ok(kuberaft_types::types::LogPosition::default())); ITEMS_MAX + 1];
+    let answers = vec![(ProposalId(1), Ok(kuberaft_types::LogPosition::default())); ITEMS_MAX + 1];
     assert_eq!(outbox.push(Signal::Forwarded { answers }.into()), Err(SendError::TooLarge));
 }
 

@@ -19,9 +19,7 @@ use kuberaft_core::membership::{
 };
 use kuberaft_raft::{Append, Configuration, Entry, Member, Message, Payload, Signal};
 use kuberaft_replica::parts::snapshot::{Receive, SnapshotOutcome};
-use kuberaft_types::types::{
-    ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, Term,
-};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, Term};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};

@@ -2,7 +2,7 @@
 
 use kuberaft_client::metrics::Metrics;
 use kuberaft_client::tls::{HeldSecret, PeerTls, Port};
-use kuberaft_types::types::{LogIndex, Term};
+use kuberaft_types::{LogIndex, Term};
 use tokio_stream::iter;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Snapshots over real connections: whole, with breaks, refused, of no use any more.
 
 use kuberaft_replica::parts::snapshot::{CHUNK_BYTES_MAX, Chunk, Cut, Header, Receive, SnapshotRefused};
-use kuberaft_types::types::{LogIndex, LogPosition, Term};
+use kuberaft_types::{LogIndex, LogPosition, Term};
 use tokio_stream::iter;
 
 use super::*;

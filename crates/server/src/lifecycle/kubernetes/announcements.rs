@@ -9,8 +9,8 @@ use std::time::Duration;
 use kuberaft_core::health::FindingCode;
 use kuberaft_replica::storage::StorageError;
 use kuberaft_runtime::driver::{Configuration, Handle, NextEvent, Observation, ReplicaStatus, RoleName};
+use kuberaft_types::NodeId;
 use kuberaft_types::internal::Finding;
-use kuberaft_types::types::NodeId;
 use tokio::sync::{Notify, watch};
 
 use crate::k8s::{Announcement, Announcer};
@@ -221,7 +221,7 @@ impl Witness {
 #[cfg(test)]
 mod tests {
     use kuberaft_runtime::driver::Member;
-    use kuberaft_types::types::LogIndex;
+    use kuberaft_types::LogIndex;
 
     use super::*;
 

@@ -11,8 +11,8 @@ use kuberaft_core::kv::user_named;
 use kuberaft_node::api::http::desired_access;
 use kuberaft_node::service::{DesiredAccess, Service};
 use kuberaft_runtime::driver::{Handle, RoleName};
+use kuberaft_types::Password;
 use kuberaft_types::internal::on_one_line;
-use kuberaft_types::types::Password;
 use tokio::time::{Instant, sleep};
 
 use super::HeldSecrets;

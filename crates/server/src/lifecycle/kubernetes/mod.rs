@@ -26,7 +26,7 @@ use kuberaft_replica::storage::Place;
 use kuberaft_runtime::driver::{Handle, NewMember};
 use kuberaft_runtime::supervision::{Spawned, Tasks};
 use kuberaft_runtime::transport::{Surroundings, SurroundingsFuture};
-use kuberaft_types::types::ClusterId;
+use kuberaft_types::ClusterId;
 pub use peer_secret::kept_secret;
 pub(super) use peer_secret::{PodSecret, write as write_private};
 use tokio::sync::{Notify, mpsc, watch};

@@ -11,7 +11,7 @@ use kuberaft_replica::storage::space::free_bytes;
 use kuberaft_runtime::driver;
 use kuberaft_runtime::driver::unix_ms;
 use kuberaft_runtime::transport::{Asker, Consultation};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use tokio::time::sleep;
 
 use super::{announce, blocking, store_record};

@@ -12,8 +12,8 @@ use kuberaft_replica::storage::files::OsFiles;
 use kuberaft_replica::storage::space::free_bytes;
 use kuberaft_replica::storage::{StorageError, closed_segment_bytes, kept_aside};
 use kuberaft_runtime::driver::{Change, Handle, SupervisedReplica};
+use kuberaft_types::NodeId;
 use kuberaft_types::internal::Finding;
-use kuberaft_types::types::NodeId;
 use tokio::runtime;
 use tokio::task::spawn_blocking;
 

@@ -18,7 +18,7 @@ use kuberaft_runtime::driver;
 use kuberaft_runtime::driver::{Handle, ReplicaFailure, SupervisedReplica, replica_facts};
 use kuberaft_runtime::supervision::Spawned;
 use kuberaft_runtime::transport::{PeerDirectory, Peers, RepairPort};
-use kuberaft_types::types::LogPosition;
+use kuberaft_types::LogPosition;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;

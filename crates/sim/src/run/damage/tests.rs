@@ -38,11 +38,11 @@ fn a_seed_with_damage_repeats_itself() {
 #[test]
 fn planted_bugs_of_the_repairs_are_caught() {
     for (bug, rule) in [
-        (StatePlant::UnverifiedPeerValue, "whole transactions"),
-        (StatePlant::VoteAfterLostLog, "a restart loses nothing"),
-        (StatePlant::SetAsideBeforeRemoval, "a voter keeps its data"),
+        (Plant::UnverifiedPeerValue, "whole transactions"),
+        (Plant::VoteAfterLostLog, "a restart loses nothing"),
+        (Plant::SetAsideBeforeRemoval, "a voter keeps its data"),
     ] {
-        let plans = (0..200).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
+        let plans = (0..200).map(|seed| RunPlan { planted: kuberaft_plant::Planted::new(bug), ..plan(seed) });
         let mut failures = plans.filter_map(|plan| crate::run::run(&plan, false).failure);
         assert!(failures.any(|failure| failure.rule == rule), "{bug:?}");
     }

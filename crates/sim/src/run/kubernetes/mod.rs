@@ -12,8 +12,9 @@ mod tests;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use kuberaft_types::internal::{Planted, Random, StatePlant};
-use kuberaft_types::types::Instant;
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::Instant;
+use kuberaft_types::internal::Random;
 
 use self::operator::{Operation, Operator};
 use self::oracle::ReleaseWatch;
@@ -31,11 +32,11 @@ use crate::setup::Setup;
 const LENGTH_MAX: Duration = Duration::from_mins(30);
 
 /// The old rules that only this run finds.
-const PLANTS: [StatePlant; 4] = [
-    StatePlant::RelyOnDeletedPod,
-    StatePlant::ScalingBlocksRollout,
-    StatePlant::SilenceEndsWait,
-    StatePlant::SurplusTurnsClientsAway,
+const PLANTS: [Plant; 4] = [
+    Plant::RelyOnDeletedPod,
+    Plant::ScalingBlocksRollout,
+    Plant::SilenceEndsWait,
+    Plant::SurplusTurnsClientsAway,
 ];
 
 /// Runs the seed of `plan` on Kubernetes, and returns how often each thing has happened. The operator chooses the number of nodes.
@@ -46,7 +47,7 @@ pub fn run_kubernetes(plan: &RunPlan, keep: bool) -> (RunOutcome, RepairCounts) 
 
 /// Returns whether a bug shows only in this run.
 pub(super) fn is_in_controller(planted: Planted) -> bool {
-    PLANTS.iter().any(|bug| bug.is_in(planted))
+    PLANTS.iter().any(|bug| planted.is(*bug))
 }
 
 struct ReleaseRun<'a> {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use kuberaft_core::supervisor::RolloutRepair;
+use kuberaft_types::Instant;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::Instant;
 
 use super::ReleaseRun;
 use crate::cluster::Cluster;

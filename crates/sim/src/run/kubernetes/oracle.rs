@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::ReleaseRun;
 use super::obstacles::Obstacle;

@@ -148,7 +148,8 @@ fn fixed_seeds_reach_their_wishes() {
 fn planted_old_rules_are_caught() {
     let rules = ["the data stays", oracle::WISHES, "no step costs the quorum", "the Service has an endpoint"];
     for (bug, rule) in PLANTS.into_iter().zip(rules) {
-        let plans = (0..2_000).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
+        let plans =
+            (0..2_000).map(|seed| RunPlan { planted: kuberaft_plant::Planted::new(bug), ..plan(seed) });
         let mut failures = plans.filter_map(|plan| crate::run::run(&plan, false).failure);
         assert!(failures.any(|failure| failure.rule == rule), "{bug:?}");
     }

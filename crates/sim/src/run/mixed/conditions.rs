@@ -8,7 +8,7 @@ use kuberaft_core::kv::{Action, Compare, CompareTarget, Keys, Relation, Txn};
 use kuberaft_raft::internal::ReserveLeft;
 use kuberaft_raft::{Change, NewMember};
 use kuberaft_replica::parts::turn::Request;
-use kuberaft_types::types::{Condition, Instant, LeaseId, NodeId, RequestId};
+use kuberaft_types::{Condition, Instant, LeaseId, NodeId, RequestId};
 
 use super::{COLD_KEYS, MixedPhase, cold};
 use crate::cluster::DIRECTORY;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kuberaft_core::kv::Txn;
 use kuberaft_raft::internal::{ReserveLeft, before_log};
-use kuberaft_types::types::{Condition, Instant, Term};
+use kuberaft_types::{Condition, Instant, Term};
 
 use super::MixedPhase;
 use super::conditions::{Blow, Trouble};

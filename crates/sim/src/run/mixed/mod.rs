@@ -15,8 +15,9 @@ mod versions;
 use std::time::Duration;
 
 use kuberaft_core::kv::Txn;
-use kuberaft_types::internal::{Random, StatePlant};
-use kuberaft_types::types::{Condition, Instant, LogIndex};
+use kuberaft_plant::Plant;
+use kuberaft_types::internal::Random;
+use kuberaft_types::{Condition, Instant, LogIndex};
 
 use self::conditions::{Blow, MemberTruth};
 use self::oracle::ServiceWatch;
@@ -39,23 +40,23 @@ const END_DEADLINE: Duration = Duration::from_secs(90);
 const COLD_KEYS: usize = 4;
 
 /// The old rules that only this phase finds, each with the rule of the oracle that it breaks.
-const PLANTS: [(StatePlant, &str); 16] = [
-    (StatePlant::ExitWithoutState, "some member serves"),
-    (StatePlant::DiscardUnverified, "the last copy stays"),
-    (StatePlant::RelyOnUnfit, "some member serves"),
-    (StatePlant::CopyReplacesAtOnce, "a member keeps its place"),
-    (StatePlant::ListIsOneRead, "no remedy without a cause"),
-    (StatePlant::IdleSuccessor, "no remedy without a cause"),
-    (StatePlant::RelyOnOldState, "conditions end"),
-    (StatePlant::ExitOnStateError, "a needed voter stays"),
-    (StatePlant::StatelessHoldsClients, "nobody holds requests"),
-    (StatePlant::DropForLowDisk, "a follower keeps its entries"),
-    (StatePlant::DeletesWaitBehindPuts, "deletes work"),
-    (StatePlant::ReplayKeepsLog, "conditions end"),
-    (StatePlant::UncountedSnapshots, "repairs are limited"),
-    (StatePlant::FinalizeEarly, "the way back stays open"),
-    (StatePlant::StatelessKeepsLog, "conditions end"),
-    (StatePlant::DropLogForLeader, "a majority keeps each entry"),
+const PLANTS: [(Plant, &str); 16] = [
+    (Plant::ExitWithoutState, "some member serves"),
+    (Plant::DiscardUnverified, "the last copy stays"),
+    (Plant::RelyOnUnfit, "some member serves"),
+    (Plant::CopyReplacesAtOnce, "a member keeps its place"),
+    (Plant::ListIsOneRead, "no remedy without a cause"),
+    (Plant::IdleSuccessor, "no remedy without a cause"),
+    (Plant::RelyOnOldState, "conditions end"),
+    (Plant::ExitOnStateError, "a needed voter stays"),
+    (Plant::StatelessHoldsClients, "nobody holds requests"),
+    (Plant::DropForLowDisk, "a follower keeps its entries"),
+    (Plant::DeletesWaitBehindPuts, "deletes work"),
+    (Plant::ReplayKeepsLog, "conditions end"),
+    (Plant::UncountedSnapshots, "repairs are limited"),
+    (Plant::FinalizeEarly, "the way back stays open"),
+    (Plant::StatelessKeepsLog, "conditions end"),
+    (Plant::DropLogForLeader, "a majority keeps each entry"),
 ];
 
 /// As [`run`](super::run), but every seed has the phase. The network is the usual one, and there are at least three nodes.
@@ -66,7 +67,7 @@ pub fn run_mixed(plan: &RunPlan, keep: bool) -> (RunOutcome, RepairCounts) {
 
 /// Returns whether an ordinary run has the phase. Few have, because it is longer than all the rest.
 pub(super) fn is_due(plan: &RunPlan) -> bool {
-    PLANTS.iter().any(|(bug, _)| bug.is_in(plan.planted))
+    PLANTS.iter().any(|(bug, _)| plan.planted.is(*bug))
         || (plan.nodes >= 3 && plan.mix() == Mix::Usual && Random::new(plan.seed, 92).chance(120))
 }
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use kuberaft_core::supervisor::{PROBE_INTERVAL, Survey};
 use kuberaft_raft::internal::{ReserveLeft, before_log};
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 
 use super::MixedPhase;
 use super::disks::SNAPSHOTS_PER_DAY;

@@ -242,7 +242,8 @@ fn fixed_seeds_do_no_harm() {
 #[test]
 fn planted_old_rules_are_caught() {
     for (bug, rule) in PLANTS {
-        let plans = (0..2_000).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
+        let plans =
+            (0..2_000).map(|seed| RunPlan { planted: kuberaft_plant::Planted::new(bug), ..plan(seed) });
         let mut failures = plans.filter_map(|plan| crate::run::run(&plan, false).failure);
         assert!(failures.any(|failure| failure.rule == rule), "{bug:?}");
     }

@@ -37,11 +37,11 @@ fn an_hour_in_which_whoever_leads_is_slow_has_three_transfers_and_nobody_unready
 fn planted_bugs_of_the_hand_over_are_caught() {
     use crate::run::run;
 
-    for (bug, rule) in [
-        (StatePlant::HandOverToSick, "a successor is well"),
-        (StatePlant::TransfersWithoutPause, "few transfers"),
-    ] {
-        let mut plans = (0..2_000).map(|seed| RunPlan { planted: bug.planted(), ..plan(seed) });
+    for (bug, rule) in
+        [(Plant::HandOverToSick, "a successor is well"), (Plant::TransfersWithoutPause, "few transfers")]
+    {
+        let mut plans =
+            (0..2_000).map(|seed| RunPlan { planted: kuberaft_plant::Planted::new(bug), ..plan(seed) });
         let failure = plans.find_map(|plan| run(&plan, false).failure);
         assert_eq!(failure.as_ref().map(|failure| &*failure.rule), Some(rule), "{bug:?}: {failure:?}");
     }

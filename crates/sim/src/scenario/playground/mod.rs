@@ -13,9 +13,9 @@ mod tests;
 use std::ops::Range;
 
 use fields::fields_of;
+use kuberaft_plant::Planted;
 use kuberaft_raft::RoleName;
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::Instant;
+use kuberaft_types::Instant;
 use recording::{EventWeight, MessageFlight, NodeTracks, Recording, ShownElection, ShownNode, ToldEvent};
 pub use script::PlaygroundScript;
 use script::{LearnerAction, RUN_MICROS_MAX};

@@ -1,7 +1,7 @@
 //! Actions on the whole cluster, which would take the learner many clicks: a split vote, a partition, and healing.
 
 use kuberaft_raft::RoleName;
-use kuberaft_types::types::Term;
+use kuberaft_types::Term;
 
 use super::Playground;
 use super::recording::EventWeight;

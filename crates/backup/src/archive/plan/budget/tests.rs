@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kuberaft_core::wall_time::ClockPeriod;
 use kuberaft_raft::Configuration;
 use kuberaft_replica::parts::snapshot::file::About;
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Revision, Term};
 
 use super::*;
 use crate::archive::catalog::{ItemState, Soundness};

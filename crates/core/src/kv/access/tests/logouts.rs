@@ -70,10 +70,9 @@ fn logouts_are_stored_behind_each_optional_part_of_the_state() {
             tenants.change(alarm).unwrap();
         }
         let access = tenants.store.access();
-        for access in [
-            access.clone(),
-            access.clone().with_etcd_remains(vec![kuberaft_types::types::Revision(1)], vec![2]),
-        ] {
+        for access in
+            [access.clone(), access.clone().with_etcd_remains(vec![kuberaft_types::Revision(1)], vec![2])]
+        {
             assert_eq!(Access::decode(access.encode().into()), Ok(access));
         }
     }

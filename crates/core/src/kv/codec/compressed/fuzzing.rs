@@ -1,7 +1,7 @@
 //! What the fuzz target `compressed` runs: any bytes as an entry, as the records of a snapshot, as a frame, and as a value.
 
 use bytes::Bytes;
-use kuberaft_types::types::{FeatureLevel, LogIndex, LogTime};
+use kuberaft_types::{FeatureLevel, LogIndex, LogTime};
 
 use super::{EntryError, command_bytes, compress_entry, decode_entry, decode_outline};
 use crate::kv::values::compression::{EXPANDED_BYTES_MAX, expand};
@@ -66,7 +66,7 @@ fn entry_of(value: Bytes) -> Bytes {
     let put = |key: &'static str, value: String| Op::Put {
         key: key.into(),
         value: Some(value.into()),
-        lease: Some(kuberaft_types::types::LeaseId::NONE),
+        lease: Some(kuberaft_types::LeaseId::NONE),
     };
     txn.success.extend([put("small", "value".into()), put("second", "image: nginx\n".repeat(40))]);
     Command::from(txn).encode()

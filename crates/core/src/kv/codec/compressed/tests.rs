@@ -1,7 +1,7 @@
 //! An entry with compressed values does what the plain one does, and no false length gets past its outline.
 
 use kuberaft_raft::{Entry, Payload};
-use kuberaft_types::types::{LeaseId, LogIndex, LogTime, Revision, Term};
+use kuberaft_types::{LeaseId, LogIndex, LogTime, Revision, Term};
 
 use super::*;
 use crate::kv::access::Principal;

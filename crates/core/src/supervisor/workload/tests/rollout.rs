@@ -1,7 +1,7 @@
 //! Single steps of a rollout, among members that report nothing about themselves.
 
 use kuberaft_raft::{Configuration, Member};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use crate::membership::fuzzing::next_rollout_step as next;
 use crate::membership::rollout::RolloutStep;

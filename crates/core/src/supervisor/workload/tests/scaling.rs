@@ -1,7 +1,7 @@
 //! Single steps of a scale-down, among members that report nothing about themselves.
 
 use kuberaft_raft::{Change, Configuration, Member};
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 
 use crate::membership::fuzzing::reconcile;
 use crate::membership::{MemberHealth, Reconciliation, Workload};

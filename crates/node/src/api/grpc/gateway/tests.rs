@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuberaft_core::kv::{Action, FOOTPRINT_LEVEL, Op, Txn};
-use kuberaft_types::types::{FeatureLevel, LeaseId};
+use kuberaft_types::{FeatureLevel, LeaseId};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::Request;
 use bytes::BufMut;
 use http_body_util::BodyExt;
-use kuberaft_types::types::LeaseId;
+use kuberaft_types::LeaseId;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, Value};
 use tonic::Status;
@@ -222,6 +222,6 @@ async fn a_stream_takes_no_new_watcher_after_its_token_has_expired() {
         refused.cancel_reason,
         "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
     );
-    server.client_of("a").put(b"a/k", "v".into(), kuberaft_types::types::Condition::Always).await.unwrap();
+    server.client_of("a").put(b"a/k", "v".into(), kuberaft_types::Condition::Always).await.unwrap();
     assert_eq!(responses.message().await.unwrap().unwrap().events.len(), 1, "the earlier watcher continues");
 }

@@ -4,7 +4,7 @@
 //! first. So the parts are taken twice: to measure them, and to send them.
 
 use kuberaft_core::kv::{Delivery, WatcherId};
-use kuberaft_types::types::RowRevision;
+use kuberaft_types::RowRevision;
 use tonic::Status;
 
 use super::super::late::{LateEvent, LateMessage};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kuberaft_client::client::{ClientError, ClusterClient, Consistency, PutResult, WriteOutcome};
 use kuberaft_client::tls::{Connector, ConnectorSettings};
 use kuberaft_runtime::driver::{Refusal, RefusalReason};
-use kuberaft_types::types::{Condition, IdempotencyKey, Revision};
+use kuberaft_types::{Condition, IdempotencyKey, Revision};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 

@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use kuberaft_client::Store;
 use kuberaft_client::client::ClusterClient;
 use kuberaft_client::client::wire::Text;
-use kuberaft_types::types::Condition;
+use kuberaft_types::Condition;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 

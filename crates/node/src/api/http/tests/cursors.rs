@@ -2,7 +2,7 @@
 
 use kuberaft_core::kv::{Condition, Txn};
 use kuberaft_core::supervisor::MemberState;
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 use serde_json::json;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! The stream of events.
 
 use kuberaft_runtime::driver::{Observation, RoleName};
-use kuberaft_types::types::{NodeId, Term};
+use kuberaft_types::{NodeId, Term};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

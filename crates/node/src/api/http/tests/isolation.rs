@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kuberaft_client::client::wire::{AccessRequest, QuotaLimits};
 use kuberaft_core::kv::{Keys, RangeRequest};
 use kuberaft_runtime::driver::{Refusal, RefusalReason};
-use kuberaft_types::types::{Condition, IdempotencyKey, LeaseId};
+use kuberaft_types::{Condition, IdempotencyKey, LeaseId};
 use serde_json::json;
 
 use super::*;

@@ -7,7 +7,7 @@ use kuberaft_core::membership::{
     AdminError, AdminFuture, AdminOutcome, AdminReason, AdminRequest, Administrator, RemovedBy,
 };
 use kuberaft_runtime::driver::{Change, Member, NewMember, PeerStatus};
-use kuberaft_types::types::LogIndex;
+use kuberaft_types::LogIndex;
 use serde_json::json;
 
 use super::*;

@@ -29,7 +29,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use kuberaft_runtime::driver::MemoryReplica;
-use kuberaft_types::types::NodeId;
+use kuberaft_types::NodeId;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use kuberaft_runtime::driver::RoleName;
-use kuberaft_types::types::{FeatureLevel, LogIndex, Term};
+use kuberaft_types::{FeatureLevel, LogIndex, Term};
 
 use super::*;
 use crate::service::Permit;

@@ -147,8 +147,7 @@ async fn a_guess_is_audited_although_its_client_leaves() {
     audited.lines();
     // Without a quorum, nothing waits before the password is looked at.
     audited.server.replica.status.write().unwrap().has_quorum = false;
-    let (permit, password) =
-        (crate::service::Permit::default(), kuberaft_types::types::Password::new("wrong"));
+    let (permit, password) = (crate::service::Permit::default(), kuberaft_types::Password::new("wrong"));
     let deadline = tokio::time::Instant::now() + Duration::from_hours(1);
     assert_eq!(audited.server.service.access.login(&permit, "a", &password, deadline).now_or_never(), None);
     let [line] = audited.lines().try_into().unwrap();

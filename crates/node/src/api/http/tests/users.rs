@@ -13,7 +13,7 @@ use kuberaft_client::client::{ClientError, ClusterClient, Consistency, Credentia
 use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, LOGOUT_LEVEL};
 use kuberaft_runtime::driver::Configuration;
-use kuberaft_types::types::{Condition, Password};
+use kuberaft_types::{Condition, Password};
 use serde_json::json;
 
 use super::*;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_client::client::wire::{ChangeEntry, WatchEvent};
 use kuberaft_client::client::{ClientError, ClusterClient, KeyWatch};
-use kuberaft_types::types::{Condition, Revision};
+use kuberaft_types::{Condition, Revision};
 
 use super::*;
 use crate::service::{Permit, Watch};

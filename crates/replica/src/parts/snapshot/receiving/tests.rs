@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use kuberaft_types::types::{ClusterId, LogIndex, LogPosition, Session};
+use kuberaft_types::{ClusterId, LogIndex, LogPosition, Session};
 use tempfile::TempDir;
 
 use super::*;

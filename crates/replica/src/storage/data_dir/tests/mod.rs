@@ -5,7 +5,7 @@ mod remade;
 use bytes::Bytes;
 use kuberaft_core::kv::{Row, StateRecord};
 use kuberaft_raft::{Entry, HardState, Payload};
-use kuberaft_types::types::{IoId, LeaseId, LogIndex, LogPosition, LogTime, Revision, RowRevision, Term};
+use kuberaft_types::{IoId, LeaseId, LogIndex, LogPosition, LogTime, Revision, RowRevision, Term};
 
 use super::*;
 use crate::storage::state::{CheckpointStore, StagingArea};

@@ -1,8 +1,8 @@
 //! The rules of the state on disk with a bug that is chosen when the program runs.
 
 use kuberaft_core::kv::Row;
-use kuberaft_types::internal::{Planted, StatePlant};
-use kuberaft_types::types::LogPosition;
+use kuberaft_plant::{Plant, Planted};
+use kuberaft_types::LogPosition;
 
 use super::sound;
 
@@ -22,7 +22,7 @@ impl StateRules {
     /// See the sound rule.
     #[must_use]
     pub fn kept(self, mut live: Vec<&Row>) -> Vec<&Row> {
-        if self.planted == StatePlant::CollectHistory.planted() {
+        if self.planted == Planted::new(Plant::CollectHistory) {
             let newest: std::collections::BTreeMap<_, _> =
                 live.iter().map(|row| (row.key(), row.revision())).collect();
             live.retain(|row| newest[row.key()] == row.revision());
@@ -33,7 +33,7 @@ impl StateRules {
     /// See the sound rule.
     #[must_use]
     pub fn may_collect(self, view: LogPosition, durable: LogPosition) -> bool {
-        if self.planted == StatePlant::CollectAheadOfCheckpoint.planted() {
+        if self.planted == Planted::new(Plant::CollectAheadOfCheckpoint) {
             return view.index >= durable.index;
         }
         sound::StateRules {}.may_collect(view, durable)

@@ -1,8 +1,8 @@
 //! The rules of the state on disk. As in `raft/rules/sound.rs`, each is a small function that decides.
 
 use kuberaft_core::kv::Row;
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::LogPosition;
+use kuberaft_plant::Planted;
+use kuberaft_types::LogPosition;
 
 /// The rules of a correct state store. A value, so that a store can carry other ones.
 #[derive(Clone, Copy, Debug, Default)]

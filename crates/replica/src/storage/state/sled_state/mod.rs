@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kuberaft_core::kv::{COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StoredBytes, ValueCache, View};
-use kuberaft_types::types::{FeatureLevel, LogPosition, RowRevision};
+use kuberaft_types::{FeatureLevel, LogPosition, RowRevision};
 
 use self::reclaim::Reclaim;
 use self::repair::SledPart;

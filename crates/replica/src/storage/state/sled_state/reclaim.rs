@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 
 use kuberaft_core::supervisor::DiskBudget;
-use kuberaft_types::types::{LogPosition, RowRevision};
+use kuberaft_types::{LogPosition, RowRevision};
 
 use super::planning::{Planning, RoundPlan};
 use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, layout_of, sled_bytes_max};

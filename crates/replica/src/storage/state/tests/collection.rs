@@ -9,8 +9,8 @@ use kuberaft_core::kv::{
     Action, COMPRESSION_LEVEL, Command, Condition, Keys, Op, RELEASE_LEVEL, Store, Txn, compress_entry,
     decode_entry,
 };
+use kuberaft_types::FeatureLevel;
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::FeatureLevel;
 
 use super::crash::after_a_crash;
 use super::values::of_format;

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use kuberaft_core::kv::{Remembered, Row, StateRecord, StoredBytes, TxnResult};
 use kuberaft_raft::Member;
-use kuberaft_types::types::{LeaseId, NodeId, RowRevision, Session, Term};
+use kuberaft_types::{LeaseId, NodeId, RowRevision, Session, Term};
 
 use super::database::has_blobs;
 use super::*;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use kuberaft_types::types::FeatureLevel;
+use kuberaft_types::FeatureLevel;
 use serde_json::{Value, json};
 
 use super::crash::after_a_crash;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuberaft_core::kv::ValueHome;
-use kuberaft_types::types::RowRevision;
+use kuberaft_types::RowRevision;
 
 use super::group::OpenFile;
 use super::{ListedFile, ValueDirectory, ValueFiles};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use kuberaft_core::health::RepairKind;
 use kuberaft_core::kv::{Caching, ExpandedBytes, Row, load_rows};
-use kuberaft_types::types::RowRevision;
+use kuberaft_types::RowRevision;
 
 use super::ValueFiles;
 use super::group::{ENTRY_BYTES, FileWriter};

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use crc32c::{crc32c, crc32c_append};
 use kuberaft_core::kv::{LARGE_VALUE_BYTES, Row, ValueHome};
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 
 use super::{ListedFile, ValueDirectory};
 use crate::storage::StorageError;

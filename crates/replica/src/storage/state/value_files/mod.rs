@@ -37,7 +37,7 @@ pub use collection::{Collection, CollectionPiece};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) use group::decode_index;
 use kuberaft_core::kv::{Caching, Row, ValueCache, ValueHome, load_rows};
-use kuberaft_types::types::RowRevision;
+use kuberaft_types::RowRevision;
 pub use plan::CollectionGoal;
 pub use reader::{Located, ValueReader};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kuberaft_core::kv::{NOWHERE, StateRecord};
-use kuberaft_types::types::{Revision, RowRevision};
+use kuberaft_types::{Revision, RowRevision};
 
 use super::group::{IndexEntry, OpenFile};
 use super::{ListedFile, ValueDirectory, ValueFiles};

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use kuberaft_core::kv::Row;
-use kuberaft_types::types::RowRevision;
+use kuberaft_types::RowRevision;
 
 use super::collection::{Collection, CopyJob, copied_bytes};
 use super::plan::{CollectionGoal, FileUse, plan};

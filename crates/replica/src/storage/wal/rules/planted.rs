@@ -4,9 +4,9 @@
 use std::io;
 use std::ops::Deref;
 
+use kuberaft_plant::{Plant, Planted};
 use kuberaft_raft::HardState;
-use kuberaft_types::internal::{Plant, Planted};
-use kuberaft_types::types::{LogIndex, LogPosition};
+use kuberaft_types::{LogIndex, LogPosition};
 
 use super::sound;
 use crate::storage::files::File;

@@ -3,9 +3,9 @@
 
 use std::io;
 
+use kuberaft_plant::Planted;
 use kuberaft_raft::{AppendEntries, HardState};
-use kuberaft_types::internal::Planted;
-use kuberaft_types::types::{LogIndex, LogPosition};
+use kuberaft_types::{LogIndex, LogPosition};
 
 use crate::storage::files::File;
 use crate::storage::wal::PendingAppend;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use kuberaft_raft::{Entry, HardState};
 use kuberaft_types::internal::Random;
-use kuberaft_types::types::{LogIndex, LogPosition, LogTime, NodeId, Term};
+use kuberaft_types::{LogIndex, LogPosition, LogTime, NodeId, Term};
 
 use super::memory::{Content, DiskOperation, MemoryDisk, MemoryFiles, put};
 use super::{OWNER, all, append, command, directory, zeros};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use kuberaft_types::types::GroupId;
+use kuberaft_types::GroupId;
 
 use super::*;
 use crate::storage::wal::format::{

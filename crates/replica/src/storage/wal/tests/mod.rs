@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuberaft_raft::{Configuration, Member, Payload};
-use kuberaft_types::types::{IoId, LogTime, Session, Term};
+use kuberaft_types::{IoId, LogTime, Session, Term};
 
 use self::memory::MemoryFiles;
 use super::*;

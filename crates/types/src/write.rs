@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Revision;
+use crate::Revision;
 
 /// What must hold of a key for a write to take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
