@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Subcommand};
-use kuberaft_client::input;
+use kuberaft_platform::input;
 use kuberaft_types::internal::{Column, Table};
 use serde::{Deserialize, Serialize};
 use toml_edit::{DocumentMut, Item, TableLike};

@@ -150,7 +150,7 @@ pub(super) fn new_password(name: &str, file: Option<&Path>) -> Result<Password, 
             .map_err(|error| CliError::Failed(error.to_string()));
     }
     if !io::stdin().is_terminal() {
-        return kuberaft_client::input::small_input(io::stdin())
+        return kuberaft_platform::input::small_input(io::stdin())
             .map_err(PasswordError::Read)
             .and_then(|bytes| password(&bytes))
             .inspect(|password| warn_of_blanks(name, password))

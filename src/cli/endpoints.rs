@@ -5,10 +5,11 @@ use std::sync::OnceLock;
 
 use clap::Args;
 use kuberaft_client::client::{Credentials, Endpoint};
-use kuberaft_client::tls::internal::connector_with;
-use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
+use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings};
+use kuberaft_platform::tls::{PeerSecrets, administrator_connector};
 use kuberaft_server::k8s::AdministratorAccess;
 use kuberaft_types::Address;
+use kuberaft_types::internal::split_scheme;
 
 use super::CliError;
 use super::credentials::CredentialFlags;
@@ -164,10 +165,15 @@ impl TlsFlags {
         let settings = ConnectorSettings {
             ca: self.ca.clone(),
             identity: identity.map(|(cert, key)| IdentitySettings { cert, key }),
-            administrator: self.secret.clone(),
             server_name: self.server_name.clone(),
         };
-        connector_with(&settings, release.ca.as_deref(), secrets_of(release)?.as_ref()).map_err(failed)
+        administrator_connector(
+            &settings,
+            release.ca.as_deref(),
+            self.secret.as_deref(),
+            secrets_of(release)?.as_ref(),
+        )
+        .map_err(failed)
     }
 
     /// Returns the token of the members' secret if that is given, and otherwise that of `release`, unless a certificate names
@@ -300,13 +306,8 @@ impl Endpoints {
 
 /// An address, also if written as a URL.
 pub(super) fn parse(text: &str) -> Result<Given, String> {
-    let text = text.trim();
-    let (address, is_tls) = match (text.strip_prefix("https://"), text.strip_prefix("http://")) {
-        (Some(address), _) => (address, Some(true)),
-        (None, Some(address)) => (address, Some(false)),
-        (None, None) => (text, None),
-    };
-    let address = Address::parse_dial(address.trim_end_matches('/')).map_err(|error| format!("{error}"))?;
+    let (is_tls, address) = split_scheme(text.trim());
+    let address = Address::parse_dial(address).map_err(|error| format!("{error}"))?;
     if address.port == 0 || address.is_wildcard() {
         return Err(format!("{address} is only a listen address: use a node's host and port"));
     }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use kuberaft_client::input::internal::is_slip_for;
+use kuberaft_platform::input::is_slip_for;
 use kuberaft_server::config::explain_number;
 use kuberaft_types::internal::shown_message;
 

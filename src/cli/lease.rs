@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use kuberaft_client::client::ClientError;
 use kuberaft_client::client::internal::revoke_empty_leases;
 use kuberaft_client::client::wire::{DeletedReport, LeaseEntry, ListedLease, TTL_SECONDS_MAX};
-use kuberaft_client::input;
+use kuberaft_platform::input;
 use kuberaft_types::LeaseId;
 use kuberaft_types::internal::shown_name;
 

@@ -8,9 +8,9 @@ use kuberaft_archiver::wall_time;
 use kuberaft_backup::{RestoreGoal, RestorePoint, parse_rfc3339};
 use kuberaft_client::client::ClientError;
 use kuberaft_client::client::wire::{KeyEntry, Text};
-use kuberaft_client::input;
 use kuberaft_core::kv::{Keys, RangeRequest, Row, View};
 use kuberaft_core::wall_time::WallTime;
+use kuberaft_platform::input;
 use kuberaft_types::{LeaseId, Revision};
 
 use super::CliError;

@@ -164,7 +164,7 @@ fn limits() -> String {
         ("Idempotency key, in bytes", kuberaft_types::IdempotencyKey::BYTES_MAX as u64),
         (
             "Configuration, key or certificate file, in MiB",
-            kuberaft_client::input::SMALL_FILE_BYTES_MAX >> 20,
+            kuberaft_platform::input::SMALL_FILE_BYTES_MAX >> 20,
         ),
     ] {
         writeln!(page, "| {resource} | {} |", HumanCount(maximum)).unwrap();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 use kuberaft_client::client::wire::{OpRequest, TxnRequest};
-use kuberaft_client::input;
+use kuberaft_platform::input;
 use kuberaft_types::Revision;
 
 use super::client::{ClientFlags, block_on};

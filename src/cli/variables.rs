@@ -6,8 +6,7 @@
 use std::ffi::OsString;
 
 use clap::Command;
-use kuberaft_client::input::internal::typos_between;
-use kuberaft_client::input::{is_service_link, nearest};
+use kuberaft_platform::input::{is_service_link, nearest, typos_between};
 use kuberaft_server::config::Setting;
 
 use super::CliError;

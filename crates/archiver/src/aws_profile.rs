@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use kuberaft_client::input;
+use ini::{Ini, ParseOption};
+use kuberaft_platform::input;
 use object_store::aws::AmazonS3ConfigKey;
 
 use crate::error::StoreError;
@@ -31,7 +31,6 @@ const SETTINGS: [(&str, AmazonS3ConfigKey); 5] = [
 /// With one of these, the profile means another identity or endpoint than its other settings give.
 const UNSUPPORTED: [&str; 6] =
     ["role_arn", "sso_session", "sso_start_url", "credential_process", "login_session", "services"];
-const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Returns the settings of the profile that `variable` selects.
 pub(crate) fn profile_settings(
@@ -50,9 +49,11 @@ pub(crate) fn profile_settings(
         let in_home = || Some(Path::new(&variable("HOME")?).join(".aws").join(file));
         let Some(path) = variable(path_variable).map(PathBuf::from).or_else(in_home) else { continue };
         match read(&path) {
-            Ok(text) => profile.extend(section(&text, name)),
+            Ok(file) => profile.extend(section(&file, name)),
             // A machine's own identity works without a home directory that can be read.
-            Err(error) if error.kind() == ErrorKind::NotFound || chosen.is_none() => {}
+            Err(error)
+                if error.kind() == ErrorKind::NotFound
+                    || (chosen.is_none() && error.raw_os_error().is_some()) => {}
             Err(error) => return Err(StoreError::file("read", &path, error)),
         }
     }
@@ -75,34 +76,34 @@ pub(crate) fn has_credentials(variable: impl Fn(&str) -> Option<OsString>) -> bo
             .is_ok_and(|settings| settings.iter().any(|(key, _)| *key == AmazonS3ConfigKey::AccessKeyId))
 }
 
-fn read(path: &Path) -> std::io::Result<String> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(input::text(&bytes).map_err(std::io::Error::other)?.into_owned())
+fn read(path: &Path) -> io::Result<Ini> {
+    let bytes = input::small_file(path)?;
+    let text = input::text(&bytes).map_err(io::Error::other)?;
+    let options = ParseOption {
+        enabled_quote: false,
+        enabled_escape: false,
+        enabled_preserve_key_leading_whitespace: true,
+        ..ParseOption::default()
+    };
+    Ini::load_from_str_opt(&text, options).map_err(io::Error::other)
 }
 
 /// Returns the settings in `[name]` or `[profile name]`.
-fn section(text: &str, name: &str) -> Vec<(String, String)> {
+fn section(file: &Ini, name: &str) -> Vec<(String, String)> {
+    let is_named = |title: &str| title.trim_start_matches("profile ").trim().trim_matches('"') == name;
     let mut settings = Vec::new();
-    let mut is_inside = false;
-    // A setting without a value, such as `s3 =`, has the lines that are indented further as its own settings.
-    let mut parent_indent = None;
-    for whole in text.split(['\n', '\r']).filter(|line| !line.trim_start().starts_with(['#', ';'])) {
-        let indent = whole.len() - whole.trim_start().len();
-        if let Some((title, _)) = whole.trim_start().strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            is_inside = title.trim().trim_start_matches("profile ").trim().trim_matches('"') == name;
-            parent_indent = None;
-        } else if let Some((key, value)) =
-            whole.split_once(['=', ':']).filter(|_| parent_indent.is_none_or(|parent| indent <= parent))
-        {
-            // None of the values that are used has a space, so what follows one is a comment.
-            let value = value.split_whitespace().next();
-            parent_indent = value.is_none().then_some(indent);
-            settings.extend(
-                value.filter(|_| is_inside).map(|value| (key.trim().to_ascii_lowercase(), value.to_owned())),
-            );
+    for (_, section) in file.iter().filter(|(title, _)| title.is_some_and(is_named)) {
+        // A setting without a value, such as `s3 =`, has the lines that are indented further as its own settings.
+        let mut parent_indent = None;
+        for (key, value) in section {
+            let indent = key.len() - key.trim_start().len();
+            if parent_indent.is_none_or(|parent| indent <= parent) {
+                parent_indent = value.is_empty().then_some(indent);
+                settings.push((key.trim().to_ascii_lowercase(), value.to_owned()));
+            }
         }
     }
+    settings.retain(|(_, value)| !value.is_empty());
     settings
 }
 

@@ -90,7 +90,7 @@ impl Keyring {
     /// # Errors
     /// [`KeyFileError`].
     pub fn parse(text: &str) -> Result<Self, KeyFileError> {
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+        let lines = text.lines().map(str::trim).zip(1..);
         let keys = lines
             .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
             .map(|(line, number)| AgeKey::parse(line).ok_or(KeyFileError::NotAKey(number)));
@@ -228,7 +228,7 @@ mod tests {
     fn a_key_file_may_have_comments_and_come_from_windows() {
         #[expect(deprecated, reason = "it is what age-keygen makes by default")]
         let key = x25519::Identity::generate().to_string();
-        let keyring = Keyring::parse(&format!("\u{feff}# made today\r\n\r\n {} \r\n", key.expose_secret()));
+        let keyring = Keyring::parse(&format!("# made today\r\n\r\n {} \r\n", key.expose_secret()));
         assert_eq!(keyring.ok().map(|keyring| keyring.0.len()), Some(1));
         assert!(Keyring::parse("# nothing\n").err().unwrap().to_string().contains("no key"));
         let refused = Keyring::parse(&format!("\n{}X", key.expose_secret())).err().unwrap().to_string();

@@ -5,15 +5,18 @@
 //! contains no storage, consensus or Kubernetes code.
 
 pub mod client;
-#[doc(hidden)]
-pub mod input;
 mod link;
-#[doc(hidden)]
-pub mod metrics;
 pub mod store;
+mod text;
 pub mod tls;
 
 pub use client::{Client, ClientError, ClusterClient};
 #[doc(inline)]
 pub use kuberaft_types as types;
 pub use store::Store;
+
+/// For the other crates of the workspace. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::text::{EncodingError, SMALL_FILE_BYTES_MAX, small_file, small_input, text};
+}

@@ -127,6 +127,19 @@ fn is_host(text: &str) -> bool {
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
+/// Splits `http://` or `https://` and a final slash off an endpoint. Returns whether the scheme means TLS, if there is one.
+///
+/// `http::Uri` cannot do this, because an endpoint may be a bare port.
+#[must_use]
+pub fn split_scheme(text: &str) -> (Option<bool>, &str) {
+    let (is_tls, address) = match text.split_once("://") {
+        Some(("http", address)) => (Some(false), address),
+        Some(("https", address)) => (Some(true), address),
+        _ => (None, text),
+    };
+    (is_tls, address.trim_end_matches('/'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

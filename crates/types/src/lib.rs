@@ -24,6 +24,7 @@ pub use write::{Condition, Consistency, IdempotencyKey, IdempotencyKeyError, Wri
 /// For the other crates of the workspace. Not part of the API: it may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::address::split_scheme;
     pub use crate::backoff::Backoff;
     pub use crate::health::{Finding, HealthReport, Severity};
     pub use crate::key_group::{key_group, text_bytes};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kuberaft_client::client::wire::{AccessRequest, AuthReport};
-use kuberaft_client::input;
+use kuberaft_platform::input;
 use kuberaft_server::declared::AccessDocument;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kuberaft_client::input;
+use kuberaft_platform::input;
 use serde_json::Value;
 use serde_saphyr::options::DuplicateKeyPolicy;
 

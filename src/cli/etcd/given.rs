@@ -6,8 +6,8 @@ use std::fmt::Display;
 use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
-use kuberaft_client::input;
-use kuberaft_client::input::internal::typos_between;
+use kuberaft_platform::input;
+use kuberaft_platform::input::typos_between;
 
 use super::config_file;
 use super::table::{EtcdFlag, FLAGS, PROTECTIONS, Support};

@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-use kuberaft_client::tls::internal::dial_with;
-use kuberaft_client::tls::{IdentitySettings, PortSettings, TlsVersion};
+use kuberaft_client::tls::IdentitySettings;
+use kuberaft_platform::tls::{PortSettings, TlsVersion};
 use kuberaft_server::config::{
     ClientListener, ListedPeer, ListenPlace, Setting, SettingProblem, ValueError, list_peers,
 };
@@ -303,7 +303,7 @@ impl Translation<'_> {
         let peer = &mut self.builder.node.ports.peer_tls;
         (peer.crl, peer.allowed_names) = (file("peer-crl-file"), given.list("peer-cert-allowed-hostname"));
         if let Some((cert, key)) = file("peer-client-cert-file").zip(file("peer-client-key-file")) {
-            dial_with(peer, IdentitySettings { cert, key });
+            peer.dial_with(IdentitySettings { cert, key });
         }
         peer.allowed_common_names = given.list("peer-cert-allowed-cn");
         let mut client = self.protocol()?;

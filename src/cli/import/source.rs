@@ -8,8 +8,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::ValueEnum;
 use kuberaft_client::client::wire::{OpRequest, PutRequest, Text};
-use kuberaft_client::input;
-use kuberaft_client::input::{JsonRecord, JsonRecordError, JsonRecords};
+use kuberaft_platform::input;
+use kuberaft_platform::input::{JsonRecord, JsonRecordError, JsonRecords};
 use kuberaft_types::LeaseId;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -105,8 +105,7 @@ impl KeySource {
         keys: &KeyFlags,
     ) -> Result<Self, CliError> {
         let reader = keys.unseal(Path::new(name), input)?;
-        let records =
-            JsonRecords::new(reader, "kvs", OBJECT_BYTES_MAX).map_err(|error| failure(name, error))?;
+        let records = JsonRecords::new(reader, "kvs", OBJECT_BYTES_MAX);
         Ok(Self { name: name.to_owned(), records, from, is_listing: false, losses: Losses::default() })
     }
 

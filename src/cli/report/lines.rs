@@ -37,12 +37,10 @@ impl LogReader {
     /// Returns the lines that it understands, and how many others there are.
     pub(super) fn understood(&self, log: &[u8]) -> (String, usize) {
         // PowerShell saves a log as UTF-16, and one that is copied from a browser has no-break spaces.
-        let log = String::from_utf8_lossy(log).replace('\0', "").replace('\u{a0}', " ");
+        let log = encoding_rs::UTF_8.decode(log).0.replace('\u{a0}', " ");
         let mut kept = String::new();
         let mut left_out = 0;
-        for line in
-            log.trim_start_matches(['\u{feff}', '\u{fffd}']).lines().filter(|line| !line.trim().is_empty())
-        {
+        for line in log.lines().filter(|line| !line.trim().is_empty()) {
             match self.record(&console::strip_ansi_codes(line)) {
                 Some(record) => kept.extend([record.trim_end(), "\n"]),
                 None => left_out += 1,

@@ -53,12 +53,11 @@ impl KeyFlags {
         if let Some(keyring) = self.keyring.get() {
             return Ok(keyring.clone());
         }
-        let bytes = kuberaft_client::input::small_file(path).map_err(|error| failed("read", path, &error))?;
-        Keyring::parse(
-            &kuberaft_client::input::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes)),
-        )
-        .map(|keyring| self.keyring.get_or_init(|| keyring).clone())
-        .map_err(|what| CliError::Usage(format!("--encryption-key-file {}: {what}", path.display())))
+        let bytes =
+            kuberaft_platform::input::small_file(path).map_err(|error| failed("read", path, &error))?;
+        Keyring::parse(&encoding_rs::UTF_8.decode(&bytes).0)
+            .map(|keyring| self.keyring.get_or_init(|| keyring).clone())
+            .map_err(|what| CliError::Usage(format!("--encryption-key-file {}: {what}", path.display())))
     }
 }
 

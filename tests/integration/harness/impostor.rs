@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::membership::{
     AdminFuture, AdminRequest, Administrator, Bootstrap, BootstrapRecord, Entrance, Formed, InitialCluster,
     InitialMember, JoinPolicy, Local, RemovedBy, Standing,
 };
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_raft::Configuration;
 use kuberaft_replica::parts::snapshot::{Chunk, Header, Receive, SnapshotRefused};
 use kuberaft_runtime::supervision::Tasks;

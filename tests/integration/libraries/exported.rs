@@ -21,11 +21,8 @@ mod store {
 
 mod tls {
     use kuberaft_client::tls::{
-        Acceptor, AdministratorIdentity, Administrators, ClientPortSettings, ConnectionSlot, Connector,
-        ConnectorSettings, HANDSHAKE_TIMEOUT, HeldSecret, HostOf, IdentitySettings, Idle, LastActivity,
-        Observe, PeerCertificate, PeerSecrets, PeerSettings, PeerSource, PeerTls, Port, PortSettings, Proof,
-        SECRET_BYTES_MIN, SECRET_TEXT_MIN, SecretError, SecretSettings, SecretSource, Slots, TlsError,
-        TlsSettings, TlsVersion, Watched, Wire, explain, is_misunderstanding, refusal, use_ring, watch,
+        Connector, ConnectorSettings, IdentitySettings, PeerCertificate, TlsError, Wire, is_misunderstanding,
+        refusal, use_ring,
     };
 }
 

@@ -57,7 +57,7 @@ fn make(path: &Path) -> io::Result<()> {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use kuberaft_client::tls::PeerSecrets;
+    use kuberaft_platform::tls::PeerSecrets;
 
     use super::*;
 

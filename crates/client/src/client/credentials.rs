@@ -1,16 +1,14 @@
 //! What a client authenticates with.
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::header::HeaderValue;
 
-use crate::input;
 use crate::types::Password;
 
 /// A file is read again after this time. Kubernetes replaces a projected token minutes before it expires.
@@ -72,8 +70,8 @@ fn basic(name: &str, password: &str) -> io::Result<HeaderValue> {
 }
 
 fn read_header(path: &Path, user: Option<&str>) -> io::Result<HeaderValue> {
-    let bytes = input::small_file(path)?;
-    let text = input::text(&bytes).map_err(|error| invalid(format!("it {error}")))?;
+    let bytes = crate::text::small_file(path)?;
+    let text = crate::text::text(&bytes).map_err(|error| invalid(format!("it {error}")))?;
     match (user, text.trim_end_matches(['\r', '\n'])) {
         (None, _) => bearer(text.trim()),
         (Some(_), "") => Err(invalid("it is empty")),

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use kuberaft_types::internal::split_scheme;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::policy::Policy;
@@ -146,11 +147,8 @@ impl Link {
 
 /// `host:port`, with or without `http://` or `https://` before and `/` behind.
 pub(super) fn parse_endpoint(text: &str) -> Result<EndpointAddress, ClientError> {
-    let (endpoint, is_tls) = match text.strip_prefix("https://") {
-        Some(endpoint) => (endpoint, true),
-        None => (text.strip_prefix("http://").unwrap_or(text), false),
-    };
-    let endpoint = endpoint.strip_suffix('/').unwrap_or(endpoint);
+    let (is_tls, endpoint) = split_scheme(text);
+    let is_tls = is_tls == Some(true);
     let is_valid = endpoint.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok_and(|port| port > 0)
     });

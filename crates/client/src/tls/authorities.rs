@@ -3,6 +3,12 @@
 //! rustls keeps only the name and the key of a trust anchor, so it would trust an expired CA for ever, and let any trusted
 //! certificate sign others. This module applies the rules of Go's `crypto/x509`, which etcd's users rely on: an issuer must be
 //! valid and a CA, and a trusted certificate that is no CA stands only for itself.
+#![allow(
+    clippy::missing_errors_doc,
+    clippy::must_use_candidate,
+    missing_docs,
+    reason = "public only for the workspace"
+)]
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,7 +34,7 @@ use super::certificates::{self, now_s, provider};
 
 /// Verifies servers and clients.
 #[derive(Debug)]
-pub(super) struct Authorities {
+pub struct Authorities {
     trusted: Vec<Trusted>,
     subjects: Vec<DistinguishedName>,
     /// Serial numbers.
@@ -49,7 +55,7 @@ struct Trusted {
 
 /// Why a chain that leads to a trusted certificate is refused all the same. Each case has that certificate's subject.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum UnusableIssuer {
+pub enum UnusableIssuer {
     #[error(
         "its certificate is signed by the CA `{0}`, which has expired: renew the CA, or check the clocks"
     )]
@@ -65,7 +71,7 @@ pub(super) enum UnusableIssuer {
 
 impl UnusableIssuer {
     /// Returns the cause of `error`, if it is one of these.
-    pub(super) fn of(error: &rustls::Error) -> Option<&Self> {
+    pub fn of(error: &rustls::Error) -> Option<&Self> {
         match error {
             rustls::Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
             _ => None,
@@ -121,13 +127,13 @@ impl Authorities {
     }
 
     /// Trusts `certificates`, which come from `path`.
-    pub(super) fn of(path: &Path, certificates: &[CertificateDer<'static>]) -> Result<Self, TlsError> {
+    pub fn of(path: &Path, certificates: &[CertificateDer<'static>]) -> Result<Self, TlsError> {
         let trusted: Result<Vec<_>, _> = certificates.iter().map(Trusted::parse).collect();
         Ok(Self::new(trusted.map_err(|why| TlsError::Certificate { path: path.to_owned(), why })?))
     }
 
     /// Trusts the certificates of a PEM file. Some may have expired, as in a bundle after a rotation, but not all.
-    pub(super) fn of_file(path: &Path, pem: &[u8]) -> Result<Self, TlsError> {
+    pub fn of_file(path: &Path, pem: &[u8]) -> Result<Self, TlsError> {
         let authorities = Self::of(path, &certificates::chain(path, pem)?)?;
         if authorities.next_expiry_s().is_none() {
             let why = "all of them have expired: renew the CA, or check the clock".to_owned();
@@ -137,20 +143,20 @@ impl Authorities {
     }
 
     /// Trusts what this machine trusts.
-    pub(super) fn of_machine() -> Result<Self, TlsError> {
+    pub fn of_machine() -> Result<Self, TlsError> {
         let found = rustls_native_certs::load_native_certs().certs;
         let trusted: Vec<_> = found.iter().filter_map(|found| Trusted::parse(found).ok()).collect();
         if trusted.is_empty() { Err(TlsError::NoAuthority) } else { Ok(Self::new(trusted)) }
     }
 
     /// Refuses every chain with one of these serial numbers.
-    pub(super) fn revoking(self, revoked: BTreeSet<Vec<u8>>) -> Self {
+    pub fn revoking(self, revoked: BTreeSet<Vec<u8>>) -> Self {
         Self { revoked, ..self }
     }
 
     /// Returns the Unix time at which the next issuer stops counting. A CA that was renewed with the same name and key counts
     /// until its last certificate ends.
-    pub(super) fn next_expiry_s(&self) -> Option<i64> {
+    pub fn next_expiry_s(&self) -> Option<i64> {
         let is_renewed = |old: &&Trusted| {
             self.trusted
                 .iter()

@@ -1,9 +1,8 @@
 //! The other side of the client port: verifies what a node shows, shows a certificate of its own if it has one.
 
 use std::error::Error;
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -12,9 +11,8 @@ use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 use tokio_rustls::{TlsConnector, TlsStream, client};
 
 use super::authorities::UnusableIssuer;
-use super::port::owned;
-use super::reloaded::ReloadedConfig;
-use super::{ConnectorSettings, PeerSecrets, TlsError, Wire, certificates};
+use super::reloaded::{DerivedIdentity, ReloadedConfig};
+use super::{ConnectorSettings, TlsError, Wire, certificates};
 
 /// What is spoken inside unless told otherwise.
 const ALPN: &[&[u8]] = &[b"http/1.1"];
@@ -96,7 +94,7 @@ impl Connector {
             None => certificates::server_name(host).map_err(io::Error::other)?,
         };
         let mut config = self.config.current().await;
-        config.alpn_protocols = owned(self.alpn);
+        config.alpn_protocols = self.alpn.iter().map(|protocol| protocol.to_vec()).collect();
         let connector = TlsConnector::from(Arc::new(config));
         let tls = connector.connect(name, stream).await.map_err(explained)?;
         // HTTP/2 is what both sides agreed on by ALPN, or is not spoken (RFC 9113, section 3.2).
@@ -108,16 +106,16 @@ impl Connector {
     }
 }
 
-/// As [`Connector::new`], with a CA and an administrator's secret that are in no file. Those of `settings` take precedence.
+/// As [`Connector::new`], with a CA and a certificate that are in no PEM file. Those of `settings` take precedence.
 ///
 /// # Errors
 /// One of them cannot be used.
 pub fn connector_with(
     settings: &ConnectorSettings,
     ca_pem: Option<&[u8]>,
-    administrator: Option<&PeerSecrets>,
+    derived: Option<DerivedIdentity>,
 ) -> Result<Connector, TlsError> {
-    let config = Arc::new(ReloadedConfig::new(settings, ca_pem, administrator)?);
+    let config = Arc::new(ReloadedConfig::new(settings, ca_pem, derived)?);
     let server_name = settings.server_name.as_deref().map(certificates::server_name).transpose()?;
     Ok(Connector { config, alpn: ALPN, server_name })
 }
@@ -127,6 +125,12 @@ pub fn connector_with(
 #[must_use]
 pub fn reading_once(connector: &Connector) -> Connector {
     Connector { config: Arc::new(connector.config.without_files()), ..connector.clone() }
+}
+
+/// Returns the settings of the next connection, for tests.
+#[cfg(feature = "fuzzing")]
+pub async fn client_config(connector: &Connector) -> rustls::ClientConfig {
+    connector.config.current().await
 }
 
 /// A handshake's failure, with what to do about it where that is known.

@@ -5,8 +5,6 @@ use std::path::PathBuf;
 
 use tokio_rustls::rustls;
 
-use super::SecretError;
-
 /// Files that cannot be used. None of it is worth a retry before a file changes.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -98,7 +96,7 @@ pub enum TlsError {
         /// Which.
         path: PathBuf,
         /// Why not.
-        error: SecretError,
+        error: Box<dyn std::error::Error + Send + Sync>,
     },
     /// Keys or certificates could not be made of the peers' secret.
     #[error("cannot derive a key or certificate from the peer secret: {0}")]

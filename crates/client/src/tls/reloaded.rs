@@ -12,13 +12,17 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::authorities::Authorities;
 use super::certificates::{self, provider};
-use super::{ConnectorSettings, IdentitySettings, PeerSecrets, TlsError};
+use super::{ConnectorSettings, IdentitySettings, TlsError};
 
 /// How long a certificate and a key that do not fit may be in the middle of their replacement, and how often they are read then.
 const REPLACEMENT_TIME_MAX: Duration = Duration::from_secs(2);
 const REREAD_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Returns a certificate that the program makes itself. It is called for each connection.
+pub type DerivedIdentity = Box<dyn Fn() -> Option<Arc<CertifiedKey>> + Send + Sync>;
+
 pub(super) struct ReloadedConfig {
+    derived: Option<DerivedIdentity>,
     settings: ConnectorSettings,
     loaded: Mutex<Loaded>,
 }
@@ -33,16 +37,16 @@ impl ReloadedConfig {
     pub(super) fn new(
         settings: &ConnectorSettings,
         ca_pem: Option<&[u8]>,
-        administrator: Option<&PeerSecrets>,
+        derived: Option<DerivedIdentity>,
     ) -> Result<Self, TlsError> {
         let authorities = match (&settings.ca, ca_pem) {
             (Some(path), _) => read_authorities(path)?,
             (None, Some(pem)) => Arc::new(Authorities::of_file(Path::new("the release's CA"), pem)?),
             (None, None) => Arc::new(Authorities::of_machine()?),
         };
-        let shown = match (read_identity(settings)?, administrator) {
-            (None, Some(secrets)) => Some(secrets.administrator()?.certificate()),
-            (shown, _) => shown,
+        let shown = match &settings.identity {
+            Some(files) => Some(read_identity(files)?),
+            None => derived.as_ref().and_then(|derive| derive()),
         };
         let loaded = Loaded::new(authorities, shown)?;
         // The program may change its directory.
@@ -52,10 +56,9 @@ impl ReloadedConfig {
             ca: settings.ca.as_ref().map(absolute),
             identity: identity
                 .map(|files| IdentitySettings { cert: absolute(&files.cert), key: absolute(&files.key) }),
-            administrator: settings.administrator.as_ref().map(absolute),
             server_name: None,
         };
-        Ok(Self { settings, loaded: Mutex::new(loaded) })
+        Ok(Self { derived, settings, loaded: Mutex::new(loaded) })
     }
 
     #[cfg(feature = "fuzzing")]
@@ -63,6 +66,7 @@ impl ReloadedConfig {
         let loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let loaded = Loaded::new(Arc::clone(&loaded.authorities), loaded.shown.clone());
         Self {
+            derived: None,
             settings: ConnectorSettings::default(),
             loaded: Mutex::new(loaded.expect("it was loaded before")),
         }
@@ -90,15 +94,15 @@ impl ReloadedConfig {
 
     /// Returns the settings, and whether their certificate is that of the files.
     fn reload(&self) -> (ClientConfig, bool) {
-        let ConnectorSettings { ca, identity, administrator, .. } = &self.settings;
+        let ConnectorSettings { ca, identity, .. } = &self.settings;
         // A pipe has been read to its end, and opening one may wait for a writer.
         let authorities =
             ca.as_deref().filter(|path| path.is_file()).and_then(|path| read_authorities(path).ok());
-        let is_readable = match identity {
-            Some(files) => files.cert.is_file() && files.key.is_file(),
-            None => administrator.as_deref().is_some_and(Path::is_file),
+        let shown = match identity {
+            Some(files) if files.cert.is_file() && files.key.is_file() => read_identity(files).ok(),
+            Some(_) => None,
+            None => self.derived.as_ref().and_then(|derive| derive()),
         };
-        let shown = is_readable.then(|| read_identity(&self.settings).ok()).flatten().flatten();
         let is_identity_current = shown.is_some();
 
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
@@ -132,13 +136,7 @@ fn read_authorities(path: &Path) -> Result<Arc<Authorities>, TlsError> {
     Authorities::of_file(path, &certificates::read(path)?).map(Arc::new)
 }
 
-fn read_identity(settings: &ConnectorSettings) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
-    Ok(match (&settings.identity, &settings.administrator) {
-        (Some(files), _) => {
-            let cert = certificates::read(&files.cert)?;
-            Some(certificates::identity(files, &cert, &certificates::read(&files.key)?)?.key)
-        }
-        (None, Some(secret)) => Some(PeerSecrets::read(secret)?.administrator()?.certificate()),
-        (None, None) => None,
-    })
+fn read_identity(files: &IdentitySettings) -> Result<Arc<CertifiedKey>, TlsError> {
+    let cert = certificates::read(&files.cert)?;
+    Ok(certificates::identity(files, &cert, &certificates::read(&files.key)?)?.key)
 }

@@ -21,7 +21,7 @@ pub enum Wire {
 
 /// What the other side has shown in the handshake; verified, as far as the port demands.
 #[derive(Clone)]
-pub struct PeerCertificate(pub(super) Arc<CertificateDer<'static>>);
+pub struct PeerCertificate(#[doc(hidden)] pub Arc<CertificateDer<'static>>);
 
 impl std::fmt::Debug for PeerCertificate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

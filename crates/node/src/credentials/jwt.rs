@@ -5,8 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_client::input;
+use kuberaft_client::tls::internal::certificates::pem_text;
 use kuberaft_core::kv::access::LoginId;
+use kuberaft_platform::input;
 use p521::pkcs8::DecodePrivateKey;
 use ring::hmac;
 use serde_json::{Value, json};
@@ -107,7 +108,7 @@ impl JwtSettings {
         let unsuitable =
             |option| JwtError(format!("`{option}` contains no unencrypted PEM key for {method}"));
         let public = public.map(|pem| {
-            let first = VerifyKey::all_of_pem(&input::to_utf8(pem).unwrap_or_default()).into_iter().next();
+            let first = VerifyKey::all_of_pem(&pem_text(pem)).into_iter().next();
             first.filter(|key| key.suits(algorithm)).ok_or_else(|| unsuitable("pub-key"))
         });
         let private = private.map(|pem| private_key(&pem, scheme).ok_or_else(|| unsuitable("priv-key")));
@@ -160,7 +161,7 @@ impl JwtSettings {
 }
 
 fn private_key(pem: &[u8], scheme: SignatureScheme) -> Option<(VerifyKey, Arc<dyn Signer>)> {
-    let der = PrivateKeyDer::from_pem_slice(&input::to_utf8(pem).ok()?).ok()?;
+    let der = PrivateKeyDer::from_pem_slice(&pem_text(pem)).ok()?;
     if scheme == SignatureScheme::ECDSA_NISTP521_SHA512 {
         let der = der.secret_der();
         let key =

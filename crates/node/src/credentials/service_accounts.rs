@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kuberaft_client::input;
+use kuberaft_platform::input;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kuberaft_client::metrics::{Histogram, Metrics, MutexMeter};
+use kuberaft_platform::metrics::{Histogram, Metrics, MutexMeter};
 use kuberaft_types::SMALL_REQUEST_BYTES;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};

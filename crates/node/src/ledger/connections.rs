@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use kuberaft_client::tls::Idle;
+use kuberaft_platform::tls::Idle;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

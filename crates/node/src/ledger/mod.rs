@@ -24,7 +24,7 @@ use budget::Usage;
 pub use budget::{Budget, Share};
 pub(crate) use connections::{PortConnections, PortSlot};
 pub(crate) use holder::Holder;
-use kuberaft_client::metrics::Metrics;
+use kuberaft_platform::metrics::Metrics;
 pub use table::limits_table;
 pub(crate) use table::{Resource, STREAM_MEMORY_BYTES};
 use total::Total;

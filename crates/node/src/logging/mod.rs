@@ -17,7 +17,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub use filter::{FilterError, FilterSettings, filter, follow_filter, parse_filter, set_filter};
-use kuberaft_client::metrics::IntCounter;
+use kuberaft_platform::metrics::IntCounter;
 use kuberaft_types::internal::Backoff;
 use tracing_subscriber::fmt::MakeWriter;
 

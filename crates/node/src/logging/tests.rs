@@ -2,7 +2,7 @@
 
 use std::sync::{Condvar, Mutex};
 
-use kuberaft_client::metrics::Metrics;
+use kuberaft_platform::metrics::Metrics;
 
 use super::*;
 

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use kuberaft_client::tls::Port;
 use kuberaft_core::health::{Ailment, Condition, FindingCode};
 use kuberaft_core::supervisor::{Currency, MemberState, News};
+use kuberaft_platform::tls::Port;
 use kuberaft_runtime::driver;
 use kuberaft_runtime::supervision::ThreadMonitor;
 use kuberaft_types::NodeId;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::membership::{AdminError, AdminFuture, AdminReason, AdminRequest, ToLeader};
 use kuberaft_core::supervisor::MemberState;
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_runtime::driver::MemoryReplica;
 use kuberaft_types::NodeId;
 

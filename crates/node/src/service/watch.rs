@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use kuberaft_client::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use kuberaft_core::kv::access::{Need, Principal};
 use kuberaft_core::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId, lost_rights};
+use kuberaft_platform::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use kuberaft_runtime::driver::Handle;
 use kuberaft_types::{Revision, RowRevision};
 use tokio::sync::{Notify, watch};

@@ -9,8 +9,9 @@ use std::time::Duration;
 use hyper::http::uri::PathAndQuery;
 use kuberaft_backup::follow::FollowError;
 use kuberaft_client::client::Endpoint;
-use kuberaft_client::tls::{Connector, PeerSecrets, Wire};
+use kuberaft_client::tls::Wire;
 use kuberaft_core::kv::{RevisionError, TxnError};
+use kuberaft_platform::tls::PeerSecrets;
 use kuberaft_runtime::{Dial, open_channel};
 use kuberaft_types::{ClusterId, Revision};
 use prost::Message;
@@ -88,7 +89,7 @@ impl SourceConnection {
             if !endpoint.is_tls {
                 return channel_over(Wire::Plain(tcp), endpoint).await;
             }
-            let tls = Connector::new(&settings.tls)?.with_http2();
+            let tls = settings.connector()?.with_http2();
             channel_over(tls.connect(&endpoint.address.host, tcp).await?, endpoint).await
         };
         let channel = timeout(QUICK, dialling).await.map_err(|_| "connecting has timed out")??;
@@ -138,7 +139,7 @@ impl SourceConnection {
                 Err(status) => return Err(refused(status).into()),
             }
         }
-        if let Some(file) = &settings.tls.administrator {
+        if let Some(file) = &settings.secret_file {
             let bearer = format!("Bearer {}", PeerSecrets::read(file)?.administrator()?.token());
             connection.credentials.insert("authorization", bearer.parse()?);
         }

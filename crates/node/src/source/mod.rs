@@ -19,7 +19,8 @@ use kuberaft_backup::follow::FollowError;
 use kuberaft_backup::follow::ports::FollowSource;
 use kuberaft_client::client::Endpoint;
 use kuberaft_client::client::internal::Addresses;
-use kuberaft_client::tls::ConnectorSettings;
+use kuberaft_client::tls::{Connector, ConnectorSettings, TlsError};
+use kuberaft_platform::tls::administrator_connector;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::{ClusterId, Password};
 use tokio::sync::Mutex;
@@ -50,12 +51,24 @@ pub(crate) struct AccessResponse {
 pub struct SourceSettings {
     /// Not empty.
     pub endpoints: Vec<Endpoint>,
-    /// Also names the peer secret of a kuberaft source.
+    /// For endpoints with TLS.
     pub tls: ConnectorSettings,
+    /// The peer secret of a kuberaft source.
+    pub secret_file: Option<PathBuf>,
     /// A name, and the file with its password.
     pub user: Option<(String, PathBuf)>,
     /// Between two comparisons of hashes.
     pub verify_interval: Duration,
+}
+
+impl SourceSettings {
+    /// Reads the files for TLS.
+    ///
+    /// # Errors
+    /// One of them cannot be used.
+    pub fn connector(&self) -> Result<Connector, TlsError> {
+        administrator_connector(&self.tls, None, self.secret_file.as_deref(), None)
+    }
 }
 
 /// Reads a password file.

@@ -7,9 +7,9 @@ use std::sync::mpsc::{Receiver, RecvError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use kuberaft_client::metrics::{IntGauge, Metrics, MutexMeter};
 use kuberaft_core::health::StageTimer;
 use kuberaft_core::kv::{StateRecord, View};
+use kuberaft_platform::metrics::{IntGauge, Metrics, MutexMeter};
 use kuberaft_raft::{ApplyInput, Event, Refusal, RefusalReason};
 use kuberaft_replica::parts::archive::StateStamp;
 use kuberaft_replica::parts::turn::ApplyJob;

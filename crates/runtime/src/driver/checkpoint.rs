@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError, bounded};
-use kuberaft_client::metrics::{IntGauge, Metrics};
 use kuberaft_core::health::StageTimer;
 use kuberaft_core::kv::StoredBytes;
+use kuberaft_platform::metrics::{IntGauge, Metrics};
 use kuberaft_raft::Event;
 use kuberaft_replica::parts::{BatchChanges, Checkpointer};
 use kuberaft_replica::storage::files::Files;

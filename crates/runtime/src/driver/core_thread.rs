@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bounded};
-use kuberaft_client::metrics::MutexMeter;
+use kuberaft_platform::metrics::MutexMeter;
 use kuberaft_raft::internal::Input;
 use kuberaft_raft::{HaltReason, PeerStatus, RoleName};
 use kuberaft_replica::parts::turn::{ApplyJob, Dispatcher, End, Task};

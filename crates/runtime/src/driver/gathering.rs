@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crossbeam_channel::TrySendError;
-use kuberaft_client::metrics::{IntCounter, Metered, Metrics, MutexMeter};
+use kuberaft_platform::metrics::{IntCounter, Metered, Metrics, MutexMeter};
 use kuberaft_raft::{Refusal, RefusalReason};
 
 use super::core_thread::CoreSender;

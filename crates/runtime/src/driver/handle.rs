@@ -6,9 +6,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use crossbeam_channel::{Sender, TrySendError};
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::health::Stage;
 use kuberaft_core::kv;
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_raft::LatestTerms;
 use kuberaft_raft::internal::Succession;
 // What a handle's users need of the core.

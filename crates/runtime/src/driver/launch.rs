@@ -4,8 +4,8 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, RwLock};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::health::Stage;
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_replica::parts::recovery::RecoveredReplica;
 use kuberaft_replica::parts::turn::{Credits, LaneLimits};
 use kuberaft_replica::parts::{Apply, ReplicaLog, ReplicaParts, SharedStore, StartSettings, start_replica};

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use crossbeam_channel::Sender;
-use kuberaft_client::metrics::IntGauge;
 use kuberaft_core::health::StageTimer;
 use kuberaft_core::supervisor::Ration;
+use kuberaft_platform::metrics::IntGauge;
 use kuberaft_raft::Event;
 use kuberaft_replica::parts::{DiskVerdict, LogOutput, ReplicaLog};
 use kuberaft_replica::storage::files::Files;

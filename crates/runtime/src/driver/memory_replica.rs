@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, bounded};
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv::{Store, Submission};
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_raft::Snapshot;
 use kuberaft_replica::parts::SharedStore;
 use kuberaft_replica::parts::snapshot::Cut;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use kuberaft_client::metrics::{IntGauge, Metrics, MutexMeter};
+use kuberaft_platform::metrics::{IntGauge, Metrics, MutexMeter};
 use kuberaft_raft::internal::{rejects_growth, succession};
 use kuberaft_raft::{Configuration, Observation, Refusal, RefusalReason, RoleName, Status, VoteAnswer};
 use kuberaft_replica::parts::Core;

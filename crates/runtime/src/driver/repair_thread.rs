@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::health::{RepairKind, StageTimer};
 use kuberaft_core::kv::{GIVE_UP_DISK_AFTER, ValueCache, ValueError, View};
 use kuberaft_core::supervisor::DiskFault;
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_replica::parts::{ReplicaLog, SharedStore};
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStore, with_sled};

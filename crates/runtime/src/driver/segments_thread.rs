@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Select};
-use kuberaft_client::metrics::IntGauge;
+use kuberaft_platform::metrics::IntGauge;
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::wal::{Preparation, SegmentRemoval};
 use kuberaft_replica::storage::{StorageError, pause_after};

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::supervisor::{Ration, SnapshotIntake};
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_replica::parts::snapshot::{Chunk, Cut, Header, Receive, Receiving, Shelf, SnapshotRefused};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::state::CheckpointStore;

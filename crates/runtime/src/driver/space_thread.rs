@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
-use kuberaft_client::metrics::{IntGauge, Metrics};
 use kuberaft_core::supervisor::Ration;
+use kuberaft_platform::metrics::{IntGauge, Metrics};
 use kuberaft_raft::Event;
 use kuberaft_replica::parts::{DiskMeasurement, DiskPolicy, DiskVerdict};
 use kuberaft_replica::storage::StorageError;

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use kuberaft_client::tls::internal::{CallerCertificate, member_hosts};
-use kuberaft_client::tls::{Acceptor, Wire};
+use kuberaft_client::tls::Wire;
+use kuberaft_platform::tls::{Acceptor, CallerCertificate, member_hosts};
 use tokio::net::lookup_host;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

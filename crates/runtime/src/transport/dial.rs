@@ -6,10 +6,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_client::tls;
 use kuberaft_client::tls::Wire;
-use kuberaft_client::tls::internal::is_about_certificate;
 use kuberaft_core::membership::{Local, MemberSilence, SilenceCause};
+use kuberaft_platform::tls::is_about_certificate;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::{ClusterId, FeatureLevel, NodeId};
 use tokio::net::{TcpStream, UnixStream};
@@ -111,7 +110,8 @@ impl DialError {
             Self::Connect { address, source } => {
                 let cause = innermost(source);
                 let refused = cause.downcast_ref::<io::Error>();
-                let explained = tls::explain(cause).or_else(|| match refused.map(io::Error::kind) {
+                let explained = kuberaft_platform::tls::explain(cause).or_else(|| {
+                    match refused.map(io::Error::kind) {
                     Some(io::ErrorKind::ConnectionRefused) => Some(
                         "connection refused: nothing is listening there, or a firewall rejects the \
                              connection"
@@ -123,6 +123,7 @@ impl DialError {
                             .to_owned(),
                     ),
                     _ => None,
+                }
                 });
                 explained.map_or_else(|| self.to_string(), |why| format!("{address}: {why}"))
             }
@@ -132,7 +133,9 @@ impl DialError {
                  (--peer-addr)"
                     .to_owned()
             }
-            Self::Status(status) => tls::explain(innermost(status)).unwrap_or_else(|| self.to_string()),
+            Self::Status(status) => {
+                kuberaft_platform::tls::explain(innermost(status)).unwrap_or_else(|| self.to_string())
+            }
             Self::Timeout(address) => {
                 format!(
                     "{address} did not respond in time: the machine is down, or a firewall is dropping \
@@ -385,7 +388,7 @@ pub(super) struct DialTarget {
     pub(super) outbox: Arc<Outbox>,
     /// The peer has just made contact: it is there, so dial at once.
     pub(super) seen: Arc<Notify>,
-    pub(super) sent_bytes: kuberaft_client::metrics::IntCounter,
+    pub(super) sent_bytes: kuberaft_platform::metrics::IntCounter,
 }
 
 /// Decides which of a peer's addresses an attempt begins with.

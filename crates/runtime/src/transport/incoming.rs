@@ -11,8 +11,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
-use kuberaft_client::tls::internal::count_refusal;
-use kuberaft_client::tls::{ConnectionSlot, Idle, PeerCertificate, PeerTls, Slots, Wire};
+use kuberaft_client::tls::{PeerCertificate, Wire};
+use kuberaft_platform::tls::{ConnectionSlot, Idle, PeerTls, Slots};
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -256,7 +256,7 @@ async fn open(
     };
     let Err(stranger) = service.check_caller(&wire, from, bound).await else { return Some(wire) };
     if let Some(acceptor) = acceptor {
-        count_refusal(acceptor);
+        acceptor.count_refusal();
     }
     let text = format!("refused a connection: {stranger}");
     if service.0.refusals.allows(&text) {

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use kuberaft_client::metrics::{IntCounter, IntGauge};
 use kuberaft_core::wall_time::proposed_bytes;
+use kuberaft_platform::metrics::{IntCounter, IntGauge};
 use kuberaft_raft::{Message, Payload, Signal};
 use kuberaft_types::ProposalId;
 use tokio_stream::Stream;

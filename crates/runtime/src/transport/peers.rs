@@ -5,9 +5,9 @@ use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
-use kuberaft_client::metrics::{IntCounter, Metrics};
 use kuberaft_core::bulletin::Bulletin;
 use kuberaft_core::membership::Local;
+use kuberaft_platform::metrics::{IntCounter, Metrics};
 use kuberaft_raft::Message;
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_types::{ClusterId, NodeId, ProposalId};

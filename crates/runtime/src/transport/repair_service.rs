@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv::{PeerCopy, ValueName, copy_for_peer};
 use kuberaft_core::supervisor::{MemberState, News, Soundness};
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_types::{NodeId, Revision, RowRevision};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kuberaft_client::tls::Proof;
 use kuberaft_core::membership;
 use kuberaft_core::membership::{ContactRefused, Permission, SenderStep, Standing};
+use kuberaft_platform::tls::Proof;
 use kuberaft_raft::{Message, Signal};
 use kuberaft_types::{ClusterId, NodeId};
 use tokio::sync::Semaphore;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kuberaft_client::tls::PeerTls;
 use kuberaft_core::consensus::FEATURE_LEVEL;
+use kuberaft_platform::tls::PeerTls;
 use kuberaft_types::FeatureLevel;
 
 use super::AdmissionSettings;

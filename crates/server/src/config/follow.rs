@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kuberaft_client::client::Endpoint;
-use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings, PeerSecrets};
+use kuberaft_client::tls::{ConnectorSettings, IdentitySettings};
 use kuberaft_core::kv::follow::FOLLOW_LEVEL;
 use kuberaft_node::source::SourceSettings;
+use kuberaft_platform::tls::PeerSecrets;
+use kuberaft_types::internal::split_scheme;
 use kuberaft_types::{Address, AddressError, Password};
 
 use super::error::{SettingError, SettingProblem};
@@ -17,6 +19,7 @@ use super::table::Setting;
 pub(super) struct GivenSource {
     pub(super) endpoints: Vec<GivenEndpoint>,
     pub(super) tls: ConnectorSettings,
+    pub(super) secret_file: Option<PathBuf>,
     pub(super) cert: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
     pub(super) user: Option<String>,
@@ -44,12 +47,8 @@ pub(super) fn endpoints(text: &str) -> Result<Vec<GivenEndpoint>, EndpointError>
         return Err(EndpointError::Credentials);
     }
     let endpoint = |text: &str| {
-        let (is_tls, rest) = match text.split_once("://") {
-            Some(("http", rest)) => (Some(false), rest),
-            Some(("https", rest)) => (Some(true), rest),
-            _ => (None, text),
-        };
-        Ok(GivenEndpoint { address: Address::parse_dial(rest.trim_end_matches('/'))?, is_tls })
+        let (is_tls, address) = split_scheme(text);
+        Ok(GivenEndpoint { address: Address::parse_dial(address)?, is_tls })
     };
     text.trim().trim_end_matches(',').split(',').map(str::trim).map(endpoint).collect()
 }
@@ -71,7 +70,7 @@ impl GivenSource {
         let others = [
             (self.user.is_some(), S::FollowUser),
             (self.password_file.is_some(), S::FollowPasswordFile),
-            (self.tls.administrator.is_some(), S::FollowSecretFile),
+            (self.secret_file.is_some(), S::FollowSecretFile),
             (self.verify_interval.is_some(), S::FollowVerifyInterval),
         ];
         let [for_tls, other] = [for_tls, others]
@@ -93,6 +92,7 @@ impl GivenSource {
                     .map(|(cert, key)| IdentitySettings { cert, key }),
                 ..self.tls.clone()
             },
+            secret_file: self.secret_file.clone(),
             user: self.user.clone().zip(self.password_file.clone()),
             verify_interval: self.verify_interval.unwrap_or(Duration::from_mins(5)),
         };
@@ -134,12 +134,13 @@ fn check_files(settings: &SourceSettings, has_tls: bool) -> Result<(), SettingEr
     if let Some((_, file)) = &settings.user {
         read_password(file).map_err(|why| SettingProblem::Source(why).of(Setting::FollowPasswordFile))?;
     }
-    if let Some(file) = &settings.tls.administrator {
+    if let Some(file) = &settings.secret_file {
         PeerSecrets::read(file)
             .map_err(|error| SettingProblem::Source(error.to_string()).of(Setting::FollowSecretFile))?;
     }
     if has_tls {
-        Connector::new(&settings.tls)
+        settings
+            .connector()
             .map_err(|error| SettingProblem::Source(error.to_string()).of(Setting::Follow))?;
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::str::FromStr;
 
-use kuberaft_client::input::JsonRecords;
+use kuberaft_platform::input::JsonRecords;
 use kuberaft_types::fuzz_input::Input;
 use kuberaft_types::{Address, ClusterId, Name, NodeId};
 use serde_json::{Map, Value};
@@ -48,10 +48,10 @@ fn load(flag: String) {
 
 /// Splitting ends, and an array that parses as a whole splits into its objects.
 fn json(bytes: &[u8]) {
-    let Ok(mut records) = JsonRecords::new(bytes, "kvs", usize::MAX) else { return };
+    let mut records = JsonRecords::new(bytes, "kvs", usize::MAX);
     let objects = std::iter::from_fn(|| records.next().ok()??.parse().ok());
     let objects: Vec<Map<String, Value>> = objects.collect();
-    if let Ok(whole) = kuberaft_client::input::json::<Vec<Map<String, Value>>>(bytes) {
+    if let Ok(whole) = kuberaft_platform::input::json::<Vec<Map<String, Value>>>(bytes) {
         assert_eq!(objects, whole);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use kuberaft_client::input;
+use kuberaft_platform::input;
 
 use super::Setting;
 use super::builder::SettingsBuilder;

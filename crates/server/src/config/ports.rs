@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use kuberaft_client::tls::{IdentitySettings, PortSettings};
+use kuberaft_client::tls::IdentitySettings;
+use kuberaft_platform::tls::PortSettings;
 use kuberaft_runtime::AdvertisedUrls;
 use kuberaft_types::{Address, Name};
 

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use kuberaft_client::tls::TlsSettings;
 use kuberaft_core::consensus::raft_settings;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
 use kuberaft_node::logging::FilterSettings;
 use kuberaft_node::service::ServiceSettings;
+use kuberaft_platform::tls::TlsSettings;
 use kuberaft_replica::parts::turn::LaneLimits;
 use kuberaft_replica::parts::{RetentionSettings, TRAILING_BYTES};
 use kuberaft_runtime::driver::DriverSettings;

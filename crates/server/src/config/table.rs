@@ -435,7 +435,7 @@ settings! {
 
     /// File with the peer secret of a kuberaft source, instead of a user
     FollowSecretFile("follow-secret-file") =>
-        path("FILE", |s, v| s.source.tls.administrator = Some(v)).under(FOLLOWING),
+        path("FILE", |s, v| s.source.secret_file = Some(v)).under(FOLLOWING),
 
     /// Time between comparisons of the hashes; each makes one member of the source read all its data [default: 5m for
     /// each 64MiB of data, and at least 5m]
@@ -606,7 +606,7 @@ fn window(text: &str) -> Result<Option<Duration>, &'static str> {
     if text.trim().eq_ignore_ascii_case("manual") {
         return Ok(None);
     }
-    kuberaft_client::input::duration(text)
+    kuberaft_platform::input::duration(text)
         .map(Some)
         .ok_or("expected `manual`, or a duration such as 0s, 30m or 7d")
 }

@@ -5,9 +5,9 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kuberaft_client::tls::{PeerSource, SecretSource};
 use kuberaft_core::consensus::raft_settings;
 use kuberaft_node::api::http::{AllowedHost, ConnectionSettings};
+use kuberaft_platform::tls::{PeerSource, SecretSource};
 use kuberaft_runtime::driver;
 
 use super::builder::SettingsBuilder;

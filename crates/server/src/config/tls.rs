@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use kuberaft_client::tls::{
-    ClientPortSettings, IdentitySettings, PeerSettings, PeerSource, SecretSettings, SecretSource, TlsSettings,
+use kuberaft_client::tls::IdentitySettings;
+use kuberaft_platform::tls::{
+    ClientPortSettings, PeerSettings, PeerSource, SecretSettings, SecretSource, TlsSettings,
 };
 use kuberaft_types::Address;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use kuberaft_client::input;
+use kuberaft_platform::input;
 
 /// A duration with its unit: `250us`, `300ms`, `1.5s`, `1h30m`, `7d`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

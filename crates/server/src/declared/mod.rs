@@ -17,8 +17,8 @@ pub use error::{DocumentError, PasswordError, explain_yaml};
 use kuberaft_client::client::wire::{
     AccessDeclaration, PermissionEntry, QuotaLimits, RoleDeclaration, Text, UserDeclaration,
 };
-use kuberaft_client::input;
 use kuberaft_node::api::http::desired_access;
+use kuberaft_platform::input;
 use kuberaft_types::Password;
 use serde::{Deserialize, Deserializer};
 

@@ -7,12 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_client::metrics::Metrics;
-use kuberaft_client::tls;
-use kuberaft_client::tls::PeerTls;
-use kuberaft_client::tls::internal::CurrentAdministrators;
 use kuberaft_node::credentials::{IssuerKeys, IssuerSettings, ReviewToken, ServiceAccounts};
 use kuberaft_node::service::{AuditLog, OpenTo};
+use kuberaft_platform::metrics::Metrics;
+use kuberaft_platform::tls::{CurrentAdministrators, PeerTls};
 use kuberaft_runtime::transport::AdmissionSettings;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -53,7 +51,7 @@ pub(super) fn admit_administrators(node: &Listening, peers: Option<PeerTls>) {
         of_peers.into_iter().chain(release.as_ref().and_then(|held| held.administrators())).collect()
     });
     if let Some(client) = &node.tls.client {
-        tls::internal::admit_administrators(&tls::internal::accepted_port(client), Arc::clone(&current));
+        client.accepted_port().admit_administrators(Arc::clone(&current));
     }
     node.service
         .verify_tokens_by(Arc::new(move |token| current().iter().any(|known| known.has_token(token))));

@@ -189,7 +189,7 @@ impl Listening {
     pub(super) fn peer_settings(&self, pod_secret: Option<&PodSecret>) -> transport::TransportSettings {
         let tls = pod_secret.map(PodSecret::tls).or_else(|| self.tls.peer.clone());
         if let Some(tls) = &tls {
-            self.service.oversight.watch_certificate(kuberaft_client::tls::internal::dialled_port(tls));
+            self.service.oversight.watch_certificate(tls.dialled_port());
         }
         access::admit_administrators(self, tls.clone());
         transport::TransportSettings {

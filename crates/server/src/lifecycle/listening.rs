@@ -4,10 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_client::metrics::Metrics;
 use kuberaft_node::api::connection::{PortAccess, serve_port};
 use kuberaft_node::logging::Lines;
 use kuberaft_node::service::{MemberAddress, MemberLookup, OpenTo, Service, ServiceStart};
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_runtime::supervision::Tasks;
 use kuberaft_runtime::transport::{PeerDirectory, PeerInfo, directory_of};
 use kuberaft_runtime::{AdvertisedUrls, MemberUrls};

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuberaft_client::metrics::Metrics;
-use kuberaft_client::tls::internal::peer_port_without_ca;
-use kuberaft_client::tls::{
-    Acceptor, HeldSecret, HostOf, PeerSource, PeerTls, Port, SecretSettings, SecretSource, TlsError, watch,
+use kuberaft_client::tls::TlsError;
+use kuberaft_platform::metrics::Metrics;
+use kuberaft_platform::tls::{
+    Acceptor, HeldSecret, HostOf, PeerSource, PeerTls, Port, SecretSettings, SecretSource,
+    peer_port_without_ca, watch,
 };
 use kuberaft_runtime::supervision::{Spawned, Tasks};
 

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kuberaft_client::metrics::Metrics;
-use kuberaft_client::tls::{PeerSource, PeerTls, Port};
 use kuberaft_core::membership::{HelloAnswer, InitialCluster, InitialMember, Local};
+use kuberaft_platform::metrics::Metrics;
+use kuberaft_platform::tls::{PeerSource, PeerTls, Port};
 use kuberaft_raft::{Configuration, Member};
 use kuberaft_replica::storage::Identity;
 use kuberaft_runtime::transport;

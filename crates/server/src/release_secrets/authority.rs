@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use kuberaft_client::tls::internal::ServedPem;
+use kuberaft_platform::tls::ServedPem;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,

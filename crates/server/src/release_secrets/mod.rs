@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use kuberaft_client::tls::SecretError;
+use kuberaft_platform::tls::SecretError;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::authority::{Authority, RENEW_AFTER};

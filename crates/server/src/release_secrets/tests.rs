@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use kuberaft_client::metrics::Metrics;
-use kuberaft_client::tls::internal::{client_port_of_pem, connector_with};
-use kuberaft_client::tls::{Acceptor, ConnectorSettings, PeerSecrets, PortSettings};
+use kuberaft_client::tls::ConnectorSettings;
+use kuberaft_client::tls::internal::connector_with;
+use kuberaft_platform::metrics::Metrics;
+use kuberaft_platform::tls::{Acceptor, PeerSecrets, PortSettings, client_port_of_pem};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;

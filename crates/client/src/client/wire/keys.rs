@@ -7,7 +7,6 @@ use serde::de::{self, MapAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::Text;
-use crate::input;
 use crate::types::{LeaseId, Revision};
 
 /// A key with what it holds.
@@ -302,19 +301,8 @@ pub enum ChangeEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaseRequest {
-    /// How long it lives without a renewal, in seconds: 1 to [`TTL_SECONDS_MAX`](super::TTL_SECONDS_MAX). JSON
-    /// may also have a duration such as `"30s"`.
-    #[serde(deserialize_with = "ttl_seconds")]
+    /// How long it lives without a renewal, in seconds: 1 to [`TTL_SECONDS_MAX`](super::TTL_SECONDS_MAX).
     pub ttl_seconds: u64,
-}
-
-fn ttl_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let seconds = match serde_json::Value::deserialize(deserializer)? {
-        serde_json::Value::String(text) => input::seconds(&text),
-        other => other.as_u64(),
-    };
-    seconds
-        .ok_or_else(|| de::Error::custom("expected a whole number of seconds such as 30, \"30s\" or \"5m\""))
 }
 
 /// A lease: the answer to what grants or renews it.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, HttpBody};
 use axum::http::Version;
 use hyper::body::{Frame, SizeHint};
-use kuberaft_client::tls::{Idle, LastActivity};
+use kuberaft_platform::tls::{Idle, LastActivity};
 
 use super::buffers::{Buffers, FRAME_CHARGE_MAX, Output, UnsentData};
 use super::hangup::HangupProbe;

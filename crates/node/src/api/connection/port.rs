@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use kuberaft_client::tls::{Acceptor, Wire};
+use kuberaft_client::tls::Wire;
+use kuberaft_platform::tls::Acceptor;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

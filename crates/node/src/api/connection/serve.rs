@@ -14,7 +14,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
-use kuberaft_client::tls::{Idle, Watched};
+use kuberaft_platform::tls::{Idle, Watched};
 use kuberaft_runtime::PortListener;
 use kuberaft_types::internal::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -96,7 +96,7 @@ async fn run_port(
     shutdown: BoxFuture<'_, ()>,
 ) -> usize {
     if let Some(acceptor) = &access.tls {
-        service.oversight.watch_certificate(kuberaft_client::tls::internal::accepted_port(acceptor));
+        service.oversight.watch_certificate(acceptor.accepted_port());
     }
     let checked = CheckedRoutes::new(&access, &service, &settings, connections);
     let connections_max = if access.has_keys { settings.connections_max } else { settings.operations_max };

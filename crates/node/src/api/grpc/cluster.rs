@@ -2,6 +2,7 @@
 
 use kuberaft_core::membership::{AdminError, AdminReason, Reservation, check_peer_addr};
 use kuberaft_runtime::{AdvertisedUrls, dialled};
+use kuberaft_types::internal::split_scheme;
 use kuberaft_types::{Address, NodeId, Revision};
 use tonic::Status;
 
@@ -80,8 +81,10 @@ impl Call {
 /// The `host:port` of the first URL, as a node at that URL reports it.
 fn peer_addr(urls: &[String]) -> Result<String, RequestError> {
     urls.first()
-        .and_then(|url| url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")))
-        .and_then(|address| Some(address.parse::<Address>().ok()?.to_string()))
+        .filter(|url| !url.ends_with('/'))
+        .map(|url| split_scheme(url))
+        .filter(|(is_tls, _)| is_tls.is_some())
+        .and_then(|(_, address)| Some(address.parse::<Address>().ok()?.to_string()))
         .filter(|address| check_peer_addr(address).is_ok())
         .ok_or_else(|| AdminError::new(AdminReason::Invalid, "invalid peer URL").into())
 }

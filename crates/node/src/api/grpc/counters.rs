@@ -9,7 +9,7 @@ use axum::http::HeaderMap;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
-use kuberaft_client::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
+use kuberaft_platform::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 use prost_reflect::MethodDescriptor;
 use tokio::time::Instant;
 use tonic::Code;

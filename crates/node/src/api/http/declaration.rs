@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use kuberaft_client::client::wire::{
     AccessDeclaration, AccessKind, PermissionEntry, QuotaLimits, Text, UserDeclaration,
 };
-use kuberaft_client::input;
 use kuberaft_core::kv::Keys;
 use kuberaft_core::kv::access::{Declaration, DeclaredUser, Permission, ROOT, Rights, TenantQuota};
+use kuberaft_platform::input;
 use kuberaft_types::Password;
 use kuberaft_types::internal::shown_name;
 

@@ -2,8 +2,7 @@
 
 use std::fmt::Write as _;
 
-use kuberaft_client::metrics::Metrics;
-use kuberaft_client::metrics::internal::Scrape;
+use kuberaft_platform::metrics::{Metrics, Scrape};
 use kuberaft_runtime::driver::ReplicaStatus;
 
 use crate::service::Service;

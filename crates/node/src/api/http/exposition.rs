@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::{HeaderValue, header};
 use axum::response::IntoResponse;
 use kuberaft_client::client::internal::ElectionsReport;
-use kuberaft_client::metrics::internal::{ClusterMetrics, Scrape};
+use kuberaft_platform::metrics::{ClusterMetrics, Scrape};
 use kuberaft_runtime::driver::{Handle, ReplicaStatus, RoleName, unix_ms};
 use kuberaft_types::internal::HealthReport;
 

@@ -3,10 +3,12 @@
 use axum::extract::Request;
 use kuberaft_client::client::internal::RevokedLeases;
 use kuberaft_client::client::wire::{
-    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseRequest, LeaseTime, ListedLease, TTL_SECONDS_MAX,
+    DeletedReport, LEASES_PREFIX, LeaseEntry, LeaseTime, ListedLease, TTL_SECONDS_MAX,
 };
+use kuberaft_platform::input;
 use kuberaft_types::LeaseId;
 use kuberaft_types::internal::shown_name;
+use serde::{Deserialize, Deserializer, de};
 
 use super::json::{json, json_encoded, parse, read_json};
 use super::problem::ProblemKinds;
@@ -25,7 +27,7 @@ pub(super) async fn grant(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let time = call.time(parameters.timeout);
     let ReceivedBody { bytes, deadline, .. } = read_json(call, request, BODY_BYTES_MAX, time).await?;
-    let LeaseRequest { ttl_seconds } = parse(&bytes)?;
+    let LeaseBody { ttl_seconds } = parse(&bytes)?;
     check_ttl(ttl_seconds)?;
     let lease = call.service.leasing.grant(&call.permit, None, ttl_seconds, deadline).await?;
     Ok(json(&LeaseEntry { lease, ttl_seconds }))
@@ -119,4 +121,21 @@ fn lease_of(request: &Request) -> Result<LeaseId, Problem> {
     let id = path.split('/').next().unwrap_or_default();
     id.parse()
         .map_err(|error| Problem::bad_request(format!("invalid lease id `{}`: {error}", shown_name(id))))
+}
+
+/// A client's `LeaseRequest`. People may also write the time as a duration, such as `"30s"`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename = "LeaseRequest")]
+struct LeaseBody {
+    #[serde(deserialize_with = "ttl_seconds")]
+    ttl_seconds: u64,
+}
+
+fn ttl_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    let seconds = match serde_json::Value::deserialize(deserializer)? {
+        serde_json::Value::String(text) => input::seconds(&text),
+        other => other.as_u64(),
+    };
+    seconds
+        .ok_or_else(|| de::Error::custom("expected a whole number of seconds such as 30, \"30s\" or \"5m\""))
 }

@@ -9,11 +9,12 @@ use bytes::Bytes;
 use kuberaft_backup::parse_rfc3339;
 use kuberaft_client::client::internal::X_APPLIED;
 use kuberaft_client::client::wire::{Consistency, IDEMPOTENCY_KEY};
-use kuberaft_client::input;
 use kuberaft_core::kv::{Condition, IdempotencyKey};
 use kuberaft_core::wall_time::WallTime;
+use kuberaft_platform::input;
 use kuberaft_types::internal::shown_name;
 use kuberaft_types::{LeaseId, LogIndex, Revision};
+use percent_encoding::percent_decode;
 
 use super::Problem;
 use super::problem::ProblemKinds;
@@ -211,30 +212,17 @@ pub(super) fn decode_key(path: &str) -> Result<Bytes, Problem> {
 
 /// Percent-decodes; a `%` without two hex digits is an error rather than itself.
 fn decode(text: &[u8], plus_is_space: bool) -> Result<Cow<'_, [u8]>, Problem> {
-    let is_plain = |byte: u8| byte != b'%' && !(plus_is_space && byte == b'+');
-    let Some(first) = text.iter().position(|byte| !is_plain(*byte)) else {
-        return Ok(Cow::Borrowed(text));
+    let is_escape = |after: &[u8]| {
+        after.first_chunk::<2>().is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
     };
-    let mut decoded = Vec::with_capacity(text.len());
-    decoded.extend_from_slice(&text[..first]);
-    let mut rest = &text[first..];
-    while let [byte, tail @ ..] = rest {
-        rest = tail;
-        if is_plain(*byte) {
-            decoded.push(*byte);
-        } else if *byte == b'+' {
-            decoded.push(b' ');
-        } else {
-            let pair = tail.first_chunk::<2>().and_then(|[high, low]| Some(hex(*high)? << 4 | hex(*low)?));
-            decoded.push(pair.ok_or_else(|| Problem::bad_request("`%` must be followed by two hex digits"))?);
-            rest = &tail[2..];
-        }
+    if !text.split(|byte| *byte == b'%').skip(1).all(is_escape) {
+        return Err(Problem::bad_request("`%` must be followed by two hex digits"));
     }
-    Ok(Cow::Owned(decoded))
-}
-
-fn hex(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok())
+    if plus_is_space && text.contains(&b'+') {
+        let spaced: Vec<u8> = text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
+        return Ok(percent_decode(&spaced).collect());
+    }
+    Ok(percent_decode(text).into())
 }
 
 /// The condition that `If-Match` or `If-None-Match` puts on a write (RFC 9110, 13.1).

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use kuberaft_client::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
+use kuberaft_platform::metrics::{Histogram, IntCounter, IntCounterVec, Metrics};
 use tokio::time::Instant;
 
 use crate::api::request::operation::Operation;

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use kuberaft_client::metrics::IntCounter;
+use kuberaft_platform::metrics::IntCounter;
 
 use super::AuditLevel;
 use crate::ledger::Share;

@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 
 use kuberaft_client::client::internal::QuotaUsage;
-use kuberaft_client::tls::internal::certificate_expiries;
 use kuberaft_core::health::{Condition, FindingCode};
 use kuberaft_core::kv::FOOTPRINT_LEVEL;
 use kuberaft_core::supervisor::{ReplicaFacts, Survey, condition_of};
@@ -61,7 +60,7 @@ impl HealthOps {
     fn process_conditions(&self) -> Vec<Condition> {
         let notices = self.local.oversight.notices();
         let certificates: Vec<_> =
-            notices.certificates.iter().flat_map(|port| certificate_expiries(port)).collect();
+            notices.certificates.iter().flat_map(|port| port.certificate_expiries()).collect();
         let is_plain = certificates.iter().all(|(port, _)| *port != "client");
         let flags = notices.flags.iter().copied().chain(is_plain.then_some(FindingCode::NoClientTls));
         let expiring = certificates.iter().filter_map(|(port, expiry_s)| {

@@ -7,7 +7,7 @@ pub(super) mod stale;
 
 use std::sync::{Arc, OnceLock};
 
-use kuberaft_client::metrics::Metrics;
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_runtime::driver::Handle;
 use kuberaft_types::{FeatureLevel, NodeId};
 use tokio::sync::watch;

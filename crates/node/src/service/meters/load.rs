@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, stream};
 use kuberaft_client::client::internal::{MemberLatency, Percentiles};
-use kuberaft_client::metrics::Metrics;
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_runtime::driver::{Handle, unix_ms};
 use serde::Serialize;
 use tokio::sync::watch;

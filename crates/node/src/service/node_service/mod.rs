@@ -5,7 +5,7 @@ mod setup;
 
 use std::sync::{Arc, OnceLock};
 
-use kuberaft_client::metrics::Metrics;
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_runtime::MemberUrls;
 use kuberaft_runtime::driver::Handle;
 

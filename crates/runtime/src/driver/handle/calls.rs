@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv;
 use kuberaft_core::kv::{SubmitResult, ValueCache};
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
 use kuberaft_types::{LogIndex, Revision};
 use tokio::sync::oneshot;

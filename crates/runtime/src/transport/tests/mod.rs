@@ -12,11 +12,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::membership::{
     AdminFuture, AdminRequest, Administrator, Bootstrap, BootstrapRecord, Entrance, Formed, InitialCluster,
     InitialMember, Intent, JoinPolicy, Local, RemovedBy, Standing,
 };
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_raft::{Append, Configuration, Entry, Member, Message, Payload, Signal};
 use kuberaft_replica::parts::snapshot::{Receive, SnapshotOutcome};
 use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, Term};

@@ -1,7 +1,7 @@
 //! Messages of nodes that nobody knows, and of those that somebody who can be trusted knows.
 
-use kuberaft_client::metrics::Metrics;
-use kuberaft_client::tls::{HeldSecret, PeerTls, Port};
+use kuberaft_platform::metrics::Metrics;
+use kuberaft_platform::tls::{HeldSecret, PeerTls, Port};
 use kuberaft_types::{LogIndex, Term};
 use tokio_stream::iter;
 

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use kuberaft_client::metrics::Metrics;
-use kuberaft_client::tls::internal::{client_port_of_pem, serve_pem};
-use kuberaft_client::tls::{Administrators, PeerSecrets, Port, TlsError};
+use kuberaft_client::tls::TlsError;
+use kuberaft_platform::metrics::Metrics;
+use kuberaft_platform::tls::{Administrators, PeerSecrets, Port, client_port_of_pem};
 use kuberaft_types::internal::Backoff;
 use tokio::time::sleep;
 
@@ -121,7 +121,7 @@ impl HeldSecrets {
         let administrators =
             PeerSecrets::parse(secrets.administrator().as_bytes()).map_err(unusable)?.administrators()?;
         if let Some(port) = &self.port {
-            serve_pem(port, secrets.authority.issue(&self.hosts, now).map_err(unusable)?)?;
+            port.serve_pem(secrets.authority.issue(&self.hosts, now).map_err(unusable)?)?;
         }
         *held = Some(Held { secrets, administrators: Arc::new(administrators), issued_at: now });
         Ok(is_new)
@@ -192,7 +192,6 @@ impl HeldSecrets {
 
 #[cfg(test)]
 mod tests {
-    use kuberaft_client::tls::internal::certificate_expiries;
 
     use super::*;
 
@@ -207,7 +206,7 @@ mod tests {
         let held = HeldSecrets::load(&config, &Metrics::new()).unwrap().unwrap();
         assert!(held.current() == Some(secrets.clone()) && held.administrators().is_some());
 
-        let expiry = || certificate_expiries(&held.port().unwrap())[0].1;
+        let expiry = || held.port().unwrap().certificate_expiries()[0].1;
         let first = expiry();
         let start = SystemTime::now();
         held.adopt(secrets.clone(), start + RENEW_AFTER / 2).unwrap();

@@ -7,8 +7,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kuberaft_client::metrics::Metrics;
-use kuberaft_client::tls::{HeldSecret, PeerSource, PeerTls, SecretSettings, SecretSource};
+use kuberaft_platform::metrics::Metrics;
+use kuberaft_platform::tls::{HeldSecret, PeerSource, PeerTls, SecretSettings, SecretSource};
 use kuberaft_runtime::supervision::{Spawned, Tasks};
 use kuberaft_types::internal::Backoff;
 

@@ -14,7 +14,7 @@ use axum::http::{
 };
 use axum::response::IntoResponse;
 pub use hosts::{AllowedHost, AllowedHostError};
-use kuberaft_client::tls::Acceptor;
+use kuberaft_platform::tls::Acceptor;
 pub(in crate::api) use request_line::{Fragments, RequestLines};
 
 use super::Problem;

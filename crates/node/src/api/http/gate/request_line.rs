@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kuberaft_client::tls::Observe;
+use kuberaft_platform::tls::Observe;
 
 /// Longest part of a header line that is kept; the two that say how long a body is are shorter.
 const LINE_BYTES_MAX: usize = 256;

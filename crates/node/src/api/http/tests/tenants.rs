@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kuberaft_client::client::wire::{AccessRequest, QuotaLimits};
-use kuberaft_client::metrics::Metrics;
+use kuberaft_platform::metrics::Metrics;
 use serde_json::json;
 
 use super::users::{SharedFile, declaration};

@@ -10,8 +10,8 @@ use kuberaft_client::client::wire::{
     AccessDeclaration, AccessKind, AccessRequest, PermissionEntry, QuotaLimits,
 };
 use kuberaft_client::client::{ClientError, ClusterClient, Consistency, Credentials};
-use kuberaft_client::metrics::Metrics;
 use kuberaft_core::kv::access::{ACCESS_LEVEL, LOGOUT_LEVEL};
+use kuberaft_platform::metrics::Metrics;
 use kuberaft_runtime::driver::Configuration;
 use kuberaft_types::{Condition, Password};
 use serde_json::json;

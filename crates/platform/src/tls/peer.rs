@@ -1,16 +1,17 @@
 //! Mutual TLS among peers: both sides show certificates and verify the other's.
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
+use kuberaft_client::tls::internal::certificates;
+use kuberaft_client::tls::{PeerCertificate, Wire};
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::secret::certificate_name;
-use super::{Acceptor, Administrators, PeerCertificate, Port, Wire, certificates};
+use super::{Acceptor, Administrators, Port};
 use crate::metrics::Metrics;
 
 /// From a member's name to the host that its certificate must be valid for, where members are dialled by other
@@ -23,12 +24,6 @@ pub struct PeerTls {
     port: Arc<Port>,
     acceptor: Acceptor,
     host_of: Option<HostOf>,
-}
-
-/// Returns the port whose certificate `tls` shows.
-#[must_use]
-pub fn dialled_port(tls: &PeerTls) -> Arc<Port> {
-    Arc::clone(&tls.port)
 }
 
 /// Returns the hosts for which the certificate of `member` may be valid, if it is dialled at `addresses`, each `host:port`.
@@ -99,6 +94,12 @@ impl PeerTls {
             .ok_or_else(|| io::Error::other("the certificates of a client port cannot be used for peers"))?;
         let tls = TlsConnector::from(config).connect(name, tcp).await?;
         Ok(Wire::Tls(Box::new(TlsStream::Client(tls))))
+    }
+
+    /// Returns the port whose certificate it shows.
+    #[must_use]
+    pub fn dialled_port(&self) -> Arc<Port> {
+        Arc::clone(&self.port)
     }
 }
 

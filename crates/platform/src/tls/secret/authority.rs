@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use kuberaft_client::tls::TlsError;
+use kuberaft_client::tls::internal::certificates;
 use p256::SecretKey;
 use p256::pkcs8::EncodePrivateKey;
 use rcgen::{
@@ -13,7 +15,6 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs
 use tokio_rustls::rustls::sign::CertifiedKey;
 
 use super::Secret;
-use crate::tls::{TlsError, certificates};
 
 /// Attempts to turn derived bytes into a key: each fails with a probability of 2⁻³² (SEC 1, 3.2.1).
 const ATTEMPTS_MAX: u8 = 16;
@@ -25,10 +26,7 @@ const ENCODED_ENDING: &str = ".member";
 /// Signs certificates. Every holder of the secret has the same one.
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    params: CertificateParams,
     certificate: CertificateDer<'static>,
-    /// Its certificate by another authority, which goes with every certificate that it signs.
-    cross_signed: Option<CertificateDer<'static>>,
 }
 
 /// What a certificate is for.
@@ -60,14 +58,7 @@ impl Authority {
         params.serial_number = Some(1_u64.into());
         let certificate = params.self_signed(&key).map_err(|error| TlsError::Derive(error.to_string()))?;
         let certificate = certificate.der().clone();
-        Ok(Self { issuer: Issuer::new(params.clone(), key), params, certificate, cross_signed: None })
-    }
-
-    /// Makes the certificates that it signs valid for those that trust only `other`, too.
-    pub(super) fn cross_sign_by(&mut self, other: &Self) -> Result<(), TlsError> {
-        let signed = self.params.signed_by(self.issuer.key(), &other.issuer);
-        self.cross_signed = Some(signed.map_err(|error| TlsError::Derive(error.to_string()))?.der().clone());
-        Ok(())
+        Ok(Self { issuer: Issuer::new(params, key), certificate })
     }
 
     /// What others trust.
@@ -92,7 +83,7 @@ impl Authority {
         params.not_after = (leaf.now + leaf.lifetime).into();
         let signed = params.signed_by(&key, &self.issuer).map_err(derive)?;
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
-        let chain = [signed.der()].into_iter().chain(&self.cross_signed).cloned().collect();
+        let chain = vec![signed.der().clone()];
         Ok(CertifiedKey::from_der(chain, key, &certificates::provider())?)
     }
 }

@@ -11,29 +11,26 @@
 
 use std::io::{self, Read};
 
+use kuberaft_client::internal::EncodingError;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
+use super::decoded::{Decoded, DecodedBytes};
 use super::json::cause;
-use super::text::{BOM, EncodingError, Utf8Bytes, check_utf8};
+
+const BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// Why the next object cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonRecordError {
     /// Reading failed.
     #[error("{0}")]
-    Read(io::Error),
+    Read(#[from] io::Error),
     /// The message follows the name of the input.
     #[error(transparent)]
     Encoding(#[from] EncodingError),
     /// The text is not JSON, or not what was expected.
     #[error("{what}")]
     Content { line: u64, what: String },
-}
-
-impl From<io::Error> for JsonRecordError {
-    fn from(error: io::Error) -> Self {
-        error.downcast::<EncodingError>().map_or_else(Self::Read, Self::Encoding)
-    }
 }
 
 /// The text of one object.
@@ -50,8 +47,7 @@ pub struct JsonRecord {
 
 impl JsonRecord {
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, JsonRecordError> {
-        let text = check_utf8(&self.text, self.line)?;
-        serde_json::from_str(text).map_err(|error| {
+        serde_json::from_slice(&self.text).map_err(|error| {
             let what = cause(&error);
             let what = match error.line() {
                 0 | 1 => format!("{what}, at column {}", self.offset + error.column()),
@@ -72,7 +68,7 @@ enum Container {
 
 /// The objects of a stream.
 pub struct JsonRecords<R> {
-    bytes: Utf8Bytes<R>,
+    bytes: DecodedBytes<R>,
     /// The field of an envelope that holds its objects, in quotes.
     field: String,
     record_bytes_max: usize,
@@ -84,9 +80,15 @@ pub struct JsonRecords<R> {
 
 impl<R: Read> JsonRecords<R> {
     /// An object with an array in `field` is an envelope.
-    pub fn new(from: R, field: &str, record_bytes_max: usize) -> Result<Self, JsonRecordError> {
-        let (bytes, field) = (Utf8Bytes::new(from)?, format!("\"{field}\""));
-        Ok(Self { bytes, field, record_bytes_max, container: Container::Nothing, line: 1, offset: 0 })
+    pub fn new(from: R, field: &str, record_bytes_max: usize) -> Self {
+        Self {
+            bytes: DecodedBytes::new(from),
+            field: format!("\"{field}\""),
+            record_bytes_max,
+            container: Container::Nothing,
+            line: 1,
+            offset: 0,
+        }
     }
 
     /// Returns the next object, or `None` at the end.
@@ -175,8 +177,12 @@ impl<R: Read> JsonRecords<R> {
         JsonRecordError::Content { line: self.line, what: what.to_owned() }
     }
 
-    fn byte(&mut self) -> io::Result<Option<u8>> {
-        let byte = self.bytes.next()?;
+    fn byte(&mut self) -> Result<Option<u8>, JsonRecordError> {
+        let byte = match self.bytes.next()? {
+            Decoded::Byte(0) | Decoded::Malformed => return Err(EncodingError { line: self.line }.into()),
+            Decoded::Byte(byte) => Some(byte),
+            Decoded::End => None,
+        };
         if byte == Some(b'\n') {
             (self.line, self.offset) = (self.line + 1, 0);
         } else {
@@ -195,7 +201,7 @@ mod tests {
     /// Each object behind its line, with `*` if it is enveloped; then the error, if there is one.
     fn split(text: &[u8]) -> String {
         let mut seen = Vec::new();
-        let mut records = JsonRecords::new(text, "kvs", 60).unwrap();
+        let mut records = JsonRecords::new(text, "kvs", 60);
         let ended = (|| {
             while let Some(record) = records.next()? {
                 let mark = if record.is_enveloped { "*" } else { "" };
@@ -234,13 +240,15 @@ mod tests {
     fn a_mistake_is_reported_with_its_line() {
         let unclosed = format!("{{\"a\":1\n{}", "{\"a\":2}\n".repeat(20));
         let long = format!("{{\"a\":\"{}\"}}", "x".repeat(60));
-        let cases: [(&[u8], _); 8] = [
+        let cases: [(&[u8], _); 10] = [
+            (b"\xff\xfe{\0}\0\n\0{\0\"\0\x3d\xd8\"\0", "1 {}; is not UTF-8: line 2 "),
+            (b"{\0}\0", "is not UTF-8: line 1 "),
             (b"{}\noops\n{}", "1 {}; 2! expected a JSON object, at column 1"),
             (b"[{},\n", "1 {}; 2! the text ends inside an array"),
             (b"{\"kvs\":[{}", "1* {}; 1! the text ends inside an array"),
             (b"{} {\"a\" 1}", "1 {}; 1! expected `:`, at column 9"),
             (b"{\"a\":\"x\n{}", "1! control character"),
-            (b"{}\n{\"a\":\"\xfc\"}", "1 {}; is not UTF-8: line 2 contains the byte 0xFC"),
+            (b"{}\n{\"a\":\"\xfc\"}", "1 {}; is not UTF-8: line 2 "),
             (unclosed.as_bytes(), "1! expected `,` or `}`, at line 2 column 1"),
             (long.as_bytes(), "1! the object is longer than 60 bytes"),
         ];

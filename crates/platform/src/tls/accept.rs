@@ -1,17 +1,17 @@
 //! Handshakes of those that connect: bounded in time, refusals counted and logged without filling the log.
 
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
+use kuberaft_client::tls::Wire;
+use kuberaft_client::tls::internal::authorities::UnusableIssuer;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::authorities::UnusableIssuer;
-use super::{Port, Wire};
+use super::Port;
 use crate::metrics::{IntCounter, Metrics};
 
 /// Longest time for a handshake.
@@ -27,17 +27,6 @@ const SPEAK_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\
 /// Does the handshakes of one port. Clones share it.
 #[derive(Clone)]
 pub struct Acceptor(Arc<AcceptorState>);
-
-/// Returns the port whose certificate `acceptor` shows.
-#[must_use]
-pub fn accepted_port(acceptor: &Acceptor) -> Arc<Port> {
-    Arc::clone(&acceptor.0.port)
-}
-
-/// Counts a connection that was refused after its handshake as one whose handshake failed.
-pub fn count_refusal(acceptor: &Acceptor) {
-    acceptor.0.refused.inc();
-}
 
 struct AcceptorState {
     port: Arc<Port>,
@@ -160,5 +149,16 @@ impl Acceptor {
         log.last = Some(Instant::now());
         drop(log);
         tracing::warn!(port = port.name(), %from, unlogged, "refused a connection: {refusal}");
+    }
+
+    /// Returns the port whose certificate it shows.
+    #[must_use]
+    pub fn accepted_port(&self) -> Arc<Port> {
+        Arc::clone(&self.0.port)
+    }
+
+    /// Counts a connection that was refused after its handshake as one whose handshake failed.
+    pub fn count_refusal(&self) {
+        self.0.refused.inc();
     }
 }

@@ -10,14 +10,12 @@ mod file;
 
 use std::path::Path;
 
-use ring::hkdf;
-
-pub use administrator::{AdministratorIdentity, Administrators};
+pub use administrator::{AdministratorIdentity, Administrators, administrator_connector};
 pub(super) use authority::{Authority, Leaf, certificate_name};
-
 use file::SecretFile;
-
-use super::{TlsError, certificates};
+use kuberaft_client::tls::TlsError;
+use kuberaft_client::tls::internal::certificates;
+use ring::hkdf;
 
 /// Fewest bytes of a secret that is not text.
 pub const SECRET_BYTES_MIN: usize = 32;
@@ -29,8 +27,6 @@ const SALT: &[u8] = b"kuberaft peer secret v1";
 /// The secrets of a file: the first one signs, all are trusted. So a secret is replaced in three steps, without a gap.
 pub struct PeerSecrets {
     secrets: Vec<Secret>,
-    /// The whole file as one secret, where members of earlier releases read it so; see [`file`](mod@file).
-    whole_file: Option<Secret>,
     warning: Option<&'static str>,
 }
 
@@ -86,10 +82,10 @@ impl PeerSecrets {
     /// # Errors
     /// There is none, too many, or one that could be guessed.
     pub fn parse(bytes: &[u8]) -> Result<Self, SecretError> {
-        let SecretFile { secrets, was_binary, warning } = SecretFile::parse(bytes)?;
+        let SecretFile { secrets, warning } = SecretFile::parse(bytes)?;
         let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, SALT);
         let secrets = secrets.iter().map(|secret| Secret(salt.extract(secret))).collect();
-        Ok(Self { secrets, whole_file: was_binary.then(|| Secret(salt.extract(bytes))), warning })
+        Ok(Self { secrets, warning })
     }
 
     /// Reads the file at `path`; a file that other users of the machine may read is reported in the log.
@@ -103,28 +99,17 @@ impl PeerSecrets {
     }
 
     pub(super) fn of_file(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
-        let secrets =
-            Self::parse(bytes).map_err(|error| TlsError::Secret { path: path.to_owned(), error })?;
+        let secrets = Self::parse(bytes)
+            .map_err(|error| TlsError::Secret { path: path.to_owned(), error: error.into() })?;
         if let Some(warning) = secrets.warning {
             tracing::warn!("{} {warning}", path.display());
         }
         Ok(secrets)
     }
 
-    /// The secrets that are trusted, the signing one first.
-    fn trusted(&self) -> impl Iterator<Item = &Secret> {
-        self.secrets.iter().chain(&self.whole_file)
-    }
-
     /// The authorities of the members, the signing one first.
     pub(super) fn authorities(&self) -> Result<Vec<Authority>, TlsError> {
-        let authorities = self.trusted().map(|secret| Authority::new("peers", secret));
-        let mut authorities = authorities.collect::<Result<Vec<_>, _>>()?;
-        if let (Some(_), [signing, .., of_whole_file]) = (&self.whole_file, &mut authorities[..]) {
-            // Members of earlier releases trust only the latter.
-            signing.cross_sign_by(of_whole_file)?;
-        }
-        Ok(authorities)
+        self.secrets.iter().map(|secret| Authority::new("peers", secret)).collect()
     }
 }
 
@@ -174,28 +159,14 @@ mod tests {
         verifier.build().unwrap().verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).is_ok()
     }
 
-    /// What earlier releases make of these lines, or of this one binary secret.
-    fn released(secrets: &[&str]) -> PeerSecrets {
-        let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, SALT);
-        let secrets = secrets.iter().map(|secret| Secret(salt.extract(secret.as_bytes()))).collect();
-        PeerSecrets { secrets, whole_file: None, warning: None }
-    }
-
     #[test]
-    fn members_of_both_versions_talk_unless_the_older_one_signs_with_a_comment() {
+    fn members_talk_however_their_secret_was_saved() {
         let secret = "MDEyMzQ1Njc4OWFiY2RlZmdoaWprbG1ub3BxcnN0dXY=";
-        let comment = "# made on Monday by the platform team, do not share this file";
         let parsed = |text: &str| PeerSecrets::parse(text.as_bytes()).unwrap();
-        let talk = |one: &PeerSecrets, other: &PeerSecrets| accepts(one, other) && accepts(other, one);
-        let commented = parsed(&format!("{comment}\n{secret}"));
-        assert!(talk(&commented, &released(&[secret, comment])));
-        assert!(!accepts(&commented, &released(&[comment, secret])));
         for saved in [format!("\u{feff}{secret}\r\n"), format!("# f\u{fc}r uns\n{secret}\n")] {
-            assert!(talk(&parsed(&saved), &released(&[&saved])), "the whole file was one secret");
-            assert!(talk(&parsed(&saved), &parsed(secret)));
-            let token = released(&[&saved]).administrator().unwrap();
-            assert!(parsed(&saved).administrators().unwrap().has_token(token.token()));
+            assert!(accepts(&parsed(&saved), &parsed(secret)) && accepts(&parsed(secret), &parsed(&saved)));
         }
+        assert!(!accepts(&parsed(secret), &parsed(&secret.replace('M', "N"))));
     }
 
     #[test]

@@ -32,12 +32,12 @@ macro_rules! metrics {
             $( $(#[$doc])* #[doc = $help] pub $field: $kind, )+
         }
 
-        /// Name, kind, labels and meaning of each metric, in the order above.
-        #[cfg(test)]
-        pub(crate) const DESCRIPTIONS: &[(&str, &str, &[&str], &str)] =
-            &[$( ($name, stringify!($kind), &[$($($label),+)?], $help) ),+];
-
         impl $type {
+            /// Name, kind, labels and meaning of each metric, in the order above.
+            #[cfg(test)]
+            const DESCRIPTIONS: &[(&str, &str, &[&str], &str)] =
+                &[$( ($name, stringify!($kind), &[$($($label),+)?], $help) ),+];
+
             /// Registers every metric in a registry of its own.
             ///
             /// # Panics
@@ -184,27 +184,21 @@ metrics! {
     etcd_disk_backend_commit_duration_seconds: Histogram = "etcd_disk_backend_commit_duration_seconds", "Time to write one checkpoint of the applied state";
     build_info: IntGaugeVec = "kuberaft_build_info", "Always 1; what runs", ["version", "revision"];
 }
+pub use crate::metrics::scrape::Scrape;
 
-/// For the other crates of the workspace. Not part of the API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::scrape::Scrape;
-    use super::{Encoder, GaugeVec, IntCounterVec, IntGaugeVec, Make, Registry, TextEncoder};
-
-    metrics! {
-        /// What outlasts the process, or is computed on demand. It is filled anew for each scrape, and a vector that was not set has no series.
-        struct ClusterMetrics;
-        elections_total: IntCounterVec = "kuberaft_cluster_elections_total", "Elections won in the whole cluster, by cause; survives restarts", ["cause"];
-        election_timestamp_seconds: GaugeVec = "kuberaft_election_timestamp_seconds", "Unix time of each of the cluster's last 16 elections", ["term", "from", "to", "cause"];
-        election_leaderless_seconds: GaugeVec = "kuberaft_election_leaderless_seconds", "Time from the old leader's last message to each of those elections", ["term", "from", "to", "cause"];
-        health_state: IntGaugeVec = "kuberaft_health_state", "1 for the cluster's state, as this member sees it", ["state"];
-        health_finding: IntGaugeVec = "kuberaft_health_finding", "1 for each finding; `subject` is a member's name, or empty for the cluster", ["code", "severity", "subject", "summary"];
-        repairs_total: IntCounterVec = "kuberaft_storage_repairs_total", "Repairs of this member's data, by kind; survives restarts", ["kind"];
-        damaged_values: IntGaugeVec = "kuberaft_storage_damaged_values", "Values and value files that are known to be damaged, and are not repaired yet";
-        feature_level: IntGaugeVec = "kuberaft_cluster_feature_level", "The cluster's feature level";
-        rollback_possible: IntGaugeVec = "kuberaft_rollback_possible", "1 while the previous version can run in this cluster";
-        finalize_timestamp_seconds: IntGaugeVec = "kuberaft_upgrade_finalize_timestamp_seconds", "Unix time at which the upgrade becomes final, while that is scheduled";
-    }
+metrics! {
+    /// What outlasts the process, or is computed on demand. It is filled anew for each scrape, and a vector that was not set has no series.
+    struct ClusterMetrics;
+    elections_total: IntCounterVec = "kuberaft_cluster_elections_total", "Elections won in the whole cluster, by cause; survives restarts", ["cause"];
+    election_timestamp_seconds: GaugeVec = "kuberaft_election_timestamp_seconds", "Unix time of each of the cluster's last 16 elections", ["term", "from", "to", "cause"];
+    election_leaderless_seconds: GaugeVec = "kuberaft_election_leaderless_seconds", "Time from the old leader's last message to each of those elections", ["term", "from", "to", "cause"];
+    health_state: IntGaugeVec = "kuberaft_health_state", "1 for the cluster's state, as this member sees it", ["state"];
+    health_finding: IntGaugeVec = "kuberaft_health_finding", "1 for each finding; `subject` is a member's name, or empty for the cluster", ["code", "severity", "subject", "summary"];
+    repairs_total: IntCounterVec = "kuberaft_storage_repairs_total", "Repairs of this member's data, by kind; survives restarts", ["kind"];
+    damaged_values: IntGaugeVec = "kuberaft_storage_damaged_values", "Values and value files that are known to be damaged, and are not repaired yet";
+    feature_level: IntGaugeVec = "kuberaft_cluster_feature_level", "The cluster's feature level";
+    rollback_possible: IntGaugeVec = "kuberaft_rollback_possible", "1 while the previous version can run in this cluster";
+    finalize_timestamp_seconds: IntGaugeVec = "kuberaft_upgrade_finalize_timestamp_seconds", "Unix time at which the upgrade becomes final, while that is scheduled";
 }
 
 impl Metrics {
@@ -214,7 +208,7 @@ impl Metrics {
     /// # Errors
     /// A metric that cannot be encoded.
     pub fn render_as(&self, aliases: &[(&str, &str, &str)]) -> Result<Vec<u8>, prometheus::Error> {
-        internal::Scrape::of(self).render_as(aliases)
+        Scrape::of(self).render_as(aliases)
     }
 
     /// The sum of a counter over all values of its labels.
@@ -364,10 +358,11 @@ mod tests {
         let is_own = |line: &&str| {
             // The node renders the metrics of its limits, and the dashboard suite compares them with the page.
             line.starts_with("| `kuberaft_") && !line.starts_with("| `kuberaft_limit_")
-                || DESCRIPTIONS.iter().any(|(name, ..)| line.starts_with(&format!("| `{name}`")))
+                || Metrics::DESCRIPTIONS.iter().any(|(name, ..)| line.starts_with(&format!("| `{name}`")))
         };
         let listed: BTreeSet<_> = page.lines().filter(is_own).map(str::to_owned).collect();
-        let wanted: BTreeSet<_> = DESCRIPTIONS.iter().chain(internal::DESCRIPTIONS).map(row).collect();
+        let wanted: BTreeSet<_> =
+            Metrics::DESCRIPTIONS.iter().chain(ClusterMetrics::DESCRIPTIONS).map(row).collect();
         let join =
             |one: &BTreeSet<String>, other| one.difference(other).cloned().collect::<Vec<_>>().join("\n");
         let (missing, extra) = (join(&wanted, &listed), join(&listed, &wanted));

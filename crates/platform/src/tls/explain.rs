@@ -3,9 +3,8 @@
 use std::error::Error;
 use std::io;
 
+use kuberaft_client::tls::internal::authorities::UnusableIssuer;
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
-
-use super::authorities::UnusableIssuer;
 
 /// What the innermost cause of a failed connection between members says and what to do about it; `None` if it is not of
 /// TLS.

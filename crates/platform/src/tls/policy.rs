@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 
+use kuberaft_client::tls::internal::certificates;
+use kuberaft_client::tls::{IdentitySettings, PeerCertificate, TlsError};
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
@@ -19,7 +21,7 @@ use tokio_rustls::rustls::{
 };
 use x509_parser::parse_x509_crl;
 
-use super::{Administrators, IdentitySettings, PeerCertificate, TlsError, certificates};
+use super::Administrators;
 
 /// A version of TLS that the client port can speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,11 +67,6 @@ pub struct PortSettings {
     pub(super) dialling: Option<IdentitySettings>,
 }
 
-/// Has a member present `identity` when it connects to another.
-pub fn dial_with(peer_port: &mut PortSettings, identity: IdentitySettings) {
-    peer_port.dialling = Some(identity);
-}
-
 /// Go also accepts the names of the suites with `ChaCha20` without their ending.
 fn is_named(suite: SupportedCipherSuite, name: &str) -> bool {
     let own = format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
@@ -85,7 +82,7 @@ impl PortSettings {
 
     /// The client port's cryptography and versions. As in Go, the suites of TLS 1.3 cannot be chosen.
     pub(super) fn protocol(&self) -> (Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>) {
-        let mut provider = super::certificates::ring_provider();
+        let mut provider = kuberaft_client::tls::internal::certificates::ring_provider();
         let is_listed = |suite| self.cipher_suites.iter().any(|name| is_named(suite, name));
         provider
             .cipher_suites
@@ -127,6 +124,11 @@ impl PortSettings {
             inner,
         }))
     }
+
+    /// Has a member present `identity` when it connects to another.
+    pub fn dial_with(&mut self, identity: IdentitySettings) {
+        self.dialling = Some(identity);
+    }
 }
 
 /// As in etcd, the file is trusted like the authority's own: its signature and its dates are not checked.
@@ -138,7 +140,7 @@ fn revoked_serials(path: &Path, content: &[u8]) -> Result<BTreeSet<Vec<u8>>, Tls
     let lists = if content.first() == Some(&0x30) {
         vec![CertificateRevocationListDer::from(content)]
     } else {
-        let pem = certificates::pem_text(path, content)?;
+        let pem = certificates::pem_text(content);
         let lists = CertificateRevocationListDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
         lists.map_err(|error| wrong(error.to_string()))?
     };

@@ -1,10 +1,10 @@
 //! JSON that people write, with errors in the terms of JSON and not of Rust or serde.
 
+use kuberaft_client::internal::{EncodingError, text};
 use kuberaft_types::internal::{on_one_line, shortened, shown_name};
 use serde::de::DeserializeOwned;
 
 use super::nearest;
-use super::text::{EncodingError, text};
 
 const FOUND_CHARS_MAX: usize = 200;
 

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
+use kuberaft_client::tls::TlsError;
+use kuberaft_client::tls::internal::certificates::{CertificateAndKey, provider};
 use rcgen::{CertificateParams, KeyPair};
-
-use super::KEY_ALGORITHM;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::crypto::{
     WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
@@ -13,8 +13,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, Server
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{self, DigitallySignedStruct, SignatureScheme};
 
-use super::TlsError;
-use super::certificates::{self, CertificateAndKey, provider};
+use super::KEY_ALGORITHM;
 
 /// A port makes another certificate at half of this.
 pub(super) const LIFETIME: Duration = Duration::from_hours(24 * 365);
@@ -30,7 +29,7 @@ pub(super) fn identity(hosts: &[String], now: SystemTime) -> Result<CertificateA
     let chain = vec![params.self_signed(&key).map_err(failed)?.der().clone()];
     let key =
         CertifiedKey::from_der(chain, PrivatePkcs8KeyDer::from(key.serialize_der()).into(), &provider())?;
-    Ok(CertificateAndKey { described: "self-signed".into(), ..certificates::made(key)? })
+    Ok(CertificateAndKey { described: "self-signed".into(), ..crate::tls::own_certificates::made(key)? })
 }
 
 /// Accepts every server that holds the key of the certificate that it shows.

@@ -1,12 +1,15 @@
 //! The layout of a secret file: text with a secret or a comment in each line, or one binary secret.
 //!
-//! Earlier releases knew no comments, and took a file that is not plain ASCII (a byte order mark, UTF-16, an umlaut in a
-//! comment) as one binary secret. Such a file is text here, but its whole content stays trusted, so that members of both
-//! versions can talk. That gives nothing away: the whole content includes the secrets. A comment alone is never trusted.
+//! The choice between the two decides which bytes the keys derive from. So it is made here, not by the decoder of other text files,
+//! and must never change.
+
+use std::borrow::Cow;
+
+use encoding_rs::{UTF_16BE, UTF_16LE};
 
 use super::{SECRET_BYTES_MIN, SECRET_TEXT_MIN, SecretError};
-use crate::input;
 
+const BOM: &[u8] = b"\xef\xbb\xbf";
 /// Most secrets in one file: the one in use, and those that are being replaced.
 const SECRETS_MAX: usize = 4;
 /// Fewest different bytes of a secret: 32 random bytes have 25 or more with a probability of 1 − 10⁻⁹.
@@ -16,40 +19,53 @@ const DIFFERENT_BYTES_MIN: usize = 12;
 pub(super) struct SecretFile {
     /// At least one; the first one signs.
     pub(super) secrets: Vec<Vec<u8>>,
-    /// It is text, and members of earlier releases take all of it as one secret.
-    pub(super) was_binary: bool,
     /// What the operator should know about it.
     pub(super) warning: Option<&'static str>,
 }
 
 impl SecretFile {
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, SecretError> {
-        if let Ok(text) = input::to_utf8(bytes) {
+        if let Some(text) = as_text(bytes) {
             let lines = text.split(|byte| *byte == b'\n').map(trim).filter(|line| !line.is_empty());
-            let (comments, secrets): (Vec<_>, Vec<_>) = lines.clone().partition(|line| is_comment(line));
+            let (comments, secrets): (Vec<_>, Vec<_>) = lines.partition(|line| is_comment(line));
             if secrets.iter().all(|secret| is_plain(secret)) {
-                let was_binary = !is_plain(bytes);
                 match check(&secrets, SECRET_TEXT_MIN, "characters") {
                     Ok(()) => {
-                        let first = lines.take(1).find(|line| is_comment(line) && !was_binary);
-                        let warning = warning(first, &secrets);
+                        let warning = warning(&secrets);
                         let secrets = secrets.into_iter().map(<[u8]>::to_vec).collect();
-                        return Ok(Self { secrets, was_binary, warning });
+                        return Ok(Self { secrets, warning });
                     }
                     // One binary secret in 256 begins with `#`, and is no comment for that.
-                    Err(_) if was_binary && (comments.is_empty() || !is_readable(bytes, &text)) => {}
+                    Err(_) if !is_plain(bytes) && (comments.is_empty() || !is_readable(bytes, &text)) => {}
                     Err(error) => return Err(error),
                 }
             }
         }
         check(&[bytes], SECRET_BYTES_MIN, "bytes")?;
-        Ok(Self { secrets: vec![bytes.to_vec()], was_binary: false, warning: None })
+        Ok(Self { secrets: vec![bytes.to_vec()], warning: None })
     }
+}
+
+/// Returns the bytes as UTF-8, without checking them, or `None` if they cannot be text.
+fn as_text(bytes: &[u8]) -> Option<Cow<'_, [u8]>> {
+    let (encoding, units) = match bytes {
+        // UTF-32 and gzip.
+        [0xff, 0xfe, 0, 0, ..]
+        | [0, 0, 0xfe, 0xff, ..]
+        | [1..=127, 0, 0, 0, ..]
+        | [0, 0, 0, 1..=127, ..]
+        | [0x1f, 0x8b, ..] => return None,
+        [0xff, 0xfe, units @ ..] | units @ [1..=127, 0, ..] => (UTF_16LE, units),
+        [0xfe, 0xff, units @ ..] | units @ [0, 1..=127, ..] => (UTF_16BE, units),
+        _ => return Some(bytes.strip_prefix(BOM).unwrap_or(bytes).into()),
+    };
+    let text = encoding.decode_without_bom_handling_and_without_replacement(units)?;
+    Some(text.into_owned().into_bytes().into())
 }
 
 /// Files that were joined have a byte order mark each.
 fn trim(line: &[u8]) -> &[u8] {
-    line.strip_prefix(input::BOM).unwrap_or(line).trim_ascii()
+    line.strip_prefix(BOM).unwrap_or(line).trim_ascii()
 }
 
 /// A secret in base64 may begin with `//`, but has no space.
@@ -68,15 +84,7 @@ fn is_readable(bytes: &[u8], text: &[u8]) -> bool {
         || text.chunks(1).filter(|byte| is_plain(byte)).count() * 10 >= text.len() * 9
 }
 
-fn warning(first_comment: Option<&[u8]>, secrets: &[&[u8]]) -> Option<&'static str> {
-    // With a shorter comment, earlier releases did not start.
-    if first_comment.is_some_and(|comment| comment.len() >= SECRET_TEXT_MIN) {
-        return Some(
-            "begins with a comment. A member of an earlier release signs with that line, which this node \
-             rejects. If one is still running, move the comment below the secret on all members; no restart \
-             is needed",
-        );
-    }
+fn warning(secrets: &[&[u8]]) -> Option<&'static str> {
     secrets.iter().any(|secret| secret.contains(&b' ')).then_some(
         "has a line with spaces, and the whole line is used as a secret. If it is meant as a comment, start \
          it with `#`",
@@ -135,9 +143,8 @@ mod tests {
     fn the_secret_is_the_same_however_it_was_saved() {
         let windows = format!("\u{feff}# {NOTE}\r\n{SECRET}\r\n");
         let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in [windows.as_bytes(), &utf16] {
-            let file = SecretFile::parse(bytes).unwrap();
-            assert_eq!((file.secrets, file.was_binary), (vec![SECRET.into()], true));
+        for bytes in [windows.as_bytes(), &utf16, &utf16[2..]] {
+            assert_eq!(secrets(bytes), Ok(vec![SECRET.into()]));
         }
     }
 
@@ -152,7 +159,6 @@ mod tests {
     #[test]
     fn a_file_that_may_be_misunderstood_gets_a_warning() {
         let warning = |text: String| SecretFile::parse(text.as_bytes()).unwrap().warning.unwrap_or_default();
-        assert!(warning(format!("# {NOTE}\n{SECRET}")).starts_with("begins with a comment"));
         assert!(warning(format!("{SECRET}\n{NOTE}")).starts_with("has a line with spaces"));
         assert_eq!(warning(format!("# Monday\n{SECRET}\n# {NOTE}")), "");
     }

@@ -9,6 +9,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_client::tls::internal::certificates;
+use kuberaft_client::tls::{
+    Connector, ConnectorSettings, IdentitySettings, PeerCertificate, TlsError, Wire, refusal,
+};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     date_time_ymd,

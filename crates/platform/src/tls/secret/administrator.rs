@@ -5,9 +5,13 @@
 //! whether what it was shown is an administrator's. The authority is not that of the members: an administrator's
 //! certificate opens nothing on the peer port, a member's nothing on the client port.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kuberaft_client::tls::internal::{certificates, connector_with};
+use kuberaft_client::tls::{Connector, ConnectorSettings, TlsError};
+use parking_lot::Mutex;
 use rcgen::ExtendedKeyUsagePurpose;
 use subtle::{Choice, ConstantTimeEq};
 use tokio_rustls::rustls::RootCertStore;
@@ -19,7 +23,6 @@ use tokio_rustls::rustls::sign::CertifiedKey;
 
 use super::authority::{Leaf, hex};
 use super::{Authority, PeerSecrets};
-use crate::tls::{TlsError, certificates};
 
 /// The name in an administrator's certificate.
 const ADMINISTRATOR: &str = "administrator.kuberaft.internal";
@@ -94,7 +97,7 @@ impl PeerSecrets {
     /// No key or certificate can be made.
     pub fn administrators(&self) -> Result<Administrators, TlsError> {
         let mut roots = RootCertStore::empty();
-        for secret in self.trusted() {
+        for secret in &self.secrets {
             roots.add(Authority::new("administrators", secret)?.certificate().clone())?;
         }
         let roots = Arc::new(roots);
@@ -102,7 +105,7 @@ impl PeerSecrets {
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), certificates::provider())
                 .build()
                 .map_err(|error| TlsError::Derive(error.to_string()))?;
-        let tokens = self.trusted().map(token).collect::<Result<_, _>>()?;
+        let tokens = self.secrets.iter().map(token).collect::<Result<_, _>>()?;
         let name = certificates::server_name(ADMINISTRATOR)?;
         Ok(Administrators { tokens, roots, verifier, name })
     }
@@ -130,6 +133,34 @@ impl Administrators {
     pub fn roots(&self) -> &Arc<RootCertStore> {
         &self.roots
     }
+}
+
+/// Returns a connector that presents an administrator's certificate, unless `settings` name another one. The certificate is
+/// derived from the secret in `file`, which may be replaced meanwhile, or else from the `held` one.
+///
+/// # Errors
+/// A file cannot be used.
+pub fn administrator_connector(
+    settings: &ConnectorSettings,
+    ca_pem: Option<&[u8]>,
+    file: Option<&Path>,
+    held: Option<&PeerSecrets>,
+) -> Result<Connector, TlsError> {
+    let file = file.filter(|_| settings.identity.is_none());
+    let read = file.map(PeerSecrets::read).transpose()?;
+    let Some(secrets) = read.as_ref().or(held) else { return connector_with(settings, ca_pem, None) };
+    let latest = Mutex::new(secrets.administrator()?.certificate());
+    // The program may change its directory. A pipe has been read to its end.
+    let file = file.and_then(|path| std::path::absolute(path).ok()).filter(|path| path.is_file());
+    let derive = move || {
+        let reread = |path| PeerSecrets::parse(&certificates::read(path).ok()?).ok()?.administrator().ok();
+        let mut latest = latest.lock();
+        if let Some(identity) = file.as_deref().and_then(reread) {
+            *latest = identity.certificate();
+        }
+        Some(Arc::clone(&latest))
+    };
+    connector_with(settings, ca_pem, Some(Box::new(derive)))
 }
 
 fn token(secret: &super::Secret) -> Result<String, TlsError> {

@@ -1,12 +1,12 @@
 //! CAs that have expired or are none, and sessions that would outlive a certificate.
 
+use kuberaft_client::tls::internal::authorities::Authorities;
 use rcgen::KeyUsagePurpose;
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{ClientConfig, HandshakeKind, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::super::authorities::Authorities;
 use super::*;
 
 /// Unix time of 1 January 2050.
@@ -154,7 +154,8 @@ async fn neither_a_port_nor_a_connector_resumes_a_session() {
         let usual_server =
             Arc::new(builder.with_no_client_auth().with_cert_resolver(Arc::clone(&own_server.cert_resolver)));
         let own_client =
-            reloaded::ReloadedConfig::new(&authority.trusting(), None, None).unwrap().current().await;
+            kuberaft_client::tls::internal::client_config(&Connector::new(&authority.trusting()).unwrap())
+                .await;
 
         assert!(resumes(usual_client(), Arc::clone(&usual_server)).await, "{version:?}: the control");
         assert!(!resumes(usual_client(), own_server).await, "{version:?}");

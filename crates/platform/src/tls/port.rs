@@ -5,6 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
+use kuberaft_client::tls::internal::authorities::Authorities;
+use kuberaft_client::tls::internal::certificates;
+use kuberaft_client::tls::internal::certificates::{CertificateAndKey, provider};
+use kuberaft_client::tls::{IdentitySettings, TlsError};
 use prometheus::IntGaugeVec;
 use rcgen::ExtendedKeyUsagePurpose;
 use tokio::signal::unix::{SignalKind, signal};
@@ -16,15 +20,13 @@ use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
-use super::authorities::Authorities;
 use super::caller::OwnCall;
-use super::certificates::{self, CertificateAndKey, provider};
 use super::policy::{AdministratorCheck, CurrentAdministrators};
 use super::secret::{Leaf, certificate_name, warn_if_open};
 use super::self_signed::{self, AnyServer};
 use super::{
-    Administrators, ClientPortSettings, IdentitySettings, PeerSecrets, PeerSettings, PeerSource,
-    PortSettings, SecretSettings, SecretSource, TlsError, TlsVersion,
+    Administrators, ClientPortSettings, PeerSecrets, PeerSettings, PeerSource, PortSettings, SecretSettings,
+    SecretSource, TlsVersion,
 };
 use crate::metrics::Metrics;
 
@@ -250,7 +252,7 @@ impl Port {
     }
 
     fn report_expiries(&self) {
-        for (purpose, not_after) in certificate_expiries(self) {
+        for (purpose, not_after) in self.certificate_expiries() {
             self.expiry.with_label_values(&[purpose]).set(not_after);
         }
     }
@@ -295,6 +297,30 @@ impl Port {
         self.report_expiries();
         Ok(())
     }
+
+    /// Has the new connections of a [`client_port_of_pem`] use `pem`.
+    ///
+    /// # Errors
+    /// It cannot be used; what was there before stays.
+    pub fn serve_pem(&self, pem: ServedPem) -> Result<(), TlsError> {
+        self.take_over(pem.contents())
+    }
+
+    /// Has a client port accept the certificates of these administrators, too. The first call counts.
+    pub fn admit_administrators(&self, current: CurrentAdministrators) {
+        self.administrators.0.get_or_init(|| current);
+    }
+
+    /// Returns what the certificate and the CA file of it are used for, each with the Unix time of its expiry in seconds.
+    #[must_use]
+    pub fn certificate_expiries(&self) -> Vec<(&'static str, i64)> {
+        let material = self.material();
+        let ca_use =
+            if matches!(self.files, CertificateSource::Client(..)) { "client_ca" } else { "peer_ca" };
+        let mut expiries = vec![(self.files.expiry_use(), material.not_after)];
+        expiries.extend(material.ca_not_after.map(|not_after| (ca_use, not_after)));
+        expiries
+    }
 }
 
 /// Returns a client port whose certificate is in no file. [`serve_pem`] renews it, and [`watch`] must not get it.
@@ -310,29 +336,6 @@ pub fn client_port_of_pem(
     let identity = IdentitySettings { cert: "the issued certificate".into(), key: "the issued key".into() };
     let settings = ClientPortSettings { identity, client_ca: Some("the release's CA".into()) };
     Port::of_contents(CertificateSource::Client(settings, restrictions), pem.contents(), metrics)
-}
-
-/// Has the new connections of a [`client_port_of_pem`] use `pem`.
-///
-/// # Errors
-/// It cannot be used; what was there before stays.
-pub fn serve_pem(port: &Port, pem: ServedPem) -> Result<(), TlsError> {
-    port.take_over(pem.contents())
-}
-
-/// Has a client port accept the certificates of these administrators, too. The first call counts.
-pub fn admit_administrators(port: &Port, current: CurrentAdministrators) {
-    port.administrators.0.get_or_init(|| current);
-}
-
-/// Returns what the certificate and the CA file of `port` are used for, each with the Unix time of its expiry in seconds.
-#[must_use]
-pub fn certificate_expiries(port: &Port) -> Vec<(&'static str, i64)> {
-    let material = port.material();
-    let ca_use = if matches!(port.files, CertificateSource::Client(..)) { "client_ca" } else { "peer_ca" };
-    let mut expiries = vec![(port.files.expiry_use(), material.not_after)];
-    expiries.extend(material.ca_not_after.map(|not_after| (ca_use, not_after)));
-    expiries
 }
 
 /// A peer port that verifies those it dials with the system's CAs, and if it `is_mutual`, also those that connect.
@@ -445,12 +448,16 @@ impl CertificateSource {
                 let (dialling, crl) = match (&restrictions.dialling, more) {
                     (Some(files), [crl @ .., cert, key]) => {
                         let dialling = certificates::identity(files, cert, key)?;
-                        certificates::check_peer(files, &dialling, (false, true))?;
+                        crate::tls::own_certificates::check_peer(files, &dialling, (false, true))?;
                         (Some(dialling), crl)
                     }
                     _ => (None, more),
                 };
-                certificates::check_peer(own, &identity, (true, is_mutual && dialling.is_none()))?;
+                crate::tls::own_certificates::check_peer(
+                    own,
+                    &identity,
+                    (true, is_mutual && dialling.is_none()),
+                )?;
                 // Among the system's CAs, some always expire soon, and are none of this cluster's.
                 let ca_not_after =
                     authorities.next_expiry_s().filter(|_| matches!(trust, PeerTrust::File(_)));
@@ -517,7 +524,7 @@ fn secret_material(
         now: made,
         lifetime,
     };
-    let identity = certificates::made(authorities[0].sign(&leaf)?)?;
+    let identity = crate::tls::own_certificates::made(authorities[0].sign(&leaf)?)?;
     let mut material = peer_material(identity, None, Some(roots.clone()), Some(roots))?;
     material.administrators = Some(Arc::new(secrets.administrators()?));
     material.renewal = Some((made, lifetime / 2));
@@ -588,6 +595,6 @@ fn serving_material(
     })
 }
 
-pub(super) fn owned(alpn: &[&[u8]]) -> Vec<Vec<u8>> {
+fn owned(alpn: &[&[u8]]) -> Vec<Vec<u8>> {
     alpn.iter().map(|protocol| protocol.to_vec()).collect()
 }

@@ -1,14 +1,14 @@
 //! What the certificate of a caller at the peer port says, beyond that the CA has signed it. The transport decides by it
 //! whether the caller is a member, since the same CA may sign for clients.
 
+use kuberaft_client::tls::Wire;
+use kuberaft_client::tls::internal::certificates;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use x509_parser::parse_x509_certificate;
 
-use super::accept::accepted_port;
-use super::peer::dialled_port;
-use super::{Acceptor, PeerTls, Wire, certificates};
+use super::{Acceptor, PeerTls};
 
 /// What a member's own settings say about the certificates that the other members call with.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl CallerCertificate {
     /// peer secret, it has a name that the operator allows, or none was asked for.
     #[must_use]
     pub fn to_check(tls: &PeerTls, wire: &Wire) -> Option<Self> {
-        let own = dialled_port(tls).material().own_call.clone()?;
+        let own = tls.dialled_port().material().own_call.clone()?;
         let Wire::Tls(stream) = wire else { return None };
         let (leaf, intermediates) = stream.get_ref().1.peer_certificates()?.split_first()?;
         Some(Self { leaf: leaf.clone(), intermediates: intermediates.to_vec(), own })
@@ -73,7 +73,7 @@ impl CallerCertificate {
     /// Returns whether the client port would accept it as a client's.
     #[must_use]
     pub fn is_accepted_by(&self, client_port: &Acceptor) -> bool {
-        accepted_port(client_port).material().callers.as_ref().is_some_and(|verifier| {
+        client_port.accepted_port().material().callers.as_ref().is_some_and(|verifier| {
             verifier.verify_client_cert(&self.leaf, &self.intermediates, UnixTime::now()).is_ok()
         })
     }
