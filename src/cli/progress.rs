@@ -2,10 +2,10 @@
 
 use std::io::IsTerminal;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressState, ProgressStyle, WeakProgressBar};
+use parking_lot::Mutex;
 
 /// Time between two lines where there is no terminal.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub(super) fn bar(verb: &'static str, unit: ProgressUnit, is_sized: bool) -> Pro
         let _ = write!(out, "{:.0}/s", state.per_sec());
     });
     let bar = ProgressBar::no_length().with_style(style.progress_chars("=> "));
-    *SHOWN.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.downgrade());
+    *SHOWN.lock() = Some(bar.downgrade());
     bar
 }
 
@@ -54,8 +54,7 @@ pub(super) fn file_bar(verb: &'static str, path: &Path) -> ProgressBar {
 
 /// Runs `print` while the bar is off the screen.
 pub(super) fn above_bar<T>(print: impl FnOnce() -> T) -> T {
-    let shown =
-        SHOWN.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(WeakProgressBar::upgrade);
+    let shown = SHOWN.lock().as_ref().and_then(WeakProgressBar::upgrade);
     match shown {
         Some(bar) => bar.suspend(print),
         None => print(),

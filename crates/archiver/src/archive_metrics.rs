@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::Full;
@@ -15,6 +15,7 @@ use hyper_util::rt::TokioIo;
 use kuberaft_backup::ArchiverEvent;
 use kuberaft_core::wall_time::WallTime;
 use kuberaft_types::internal::Backoff;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
@@ -98,7 +99,7 @@ impl Values {
 
 impl ArchiveMetrics {
     fn values(&self) -> MutexGuard<'_, Values> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn record(&self, event: ArchiverEvent<'_>) {

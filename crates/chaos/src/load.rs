@@ -1,7 +1,7 @@
 //! Rounds of load, from begin to report.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use kuberaft_client::client::ClientError;
 use kuberaft_sim::linearizability::Call;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::{Condition, Instant};
+use parking_lot::Mutex as StdMutex;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant as Moment, sleep};
@@ -143,7 +144,7 @@ impl Load {
 
     /// Reports of the rounds that are over.
     pub(crate) fn rounds(&self) -> Vec<JudgedRound> {
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.reports.lock().clone()
     }
 
     /// How many keys were read back or deleted so far, for showing progress while [`Load::finish`] is at it.
@@ -158,7 +159,7 @@ impl Load {
         self.end_round().await;
         let keys = self.state.into_inner().keys;
         let shared = self.shared;
-        let rounds = self.reports.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let rounds = self.reports.into_inner();
         let read = sweep::read_back(&shared, shared.speller.acknowledged(keys.clone())).await;
         let keys_left = if shared.settings.keep {
             None
@@ -182,7 +183,7 @@ impl Load {
         let running = state.running.take()?;
         let (report, keys) = running.end(&self.shared).await;
         state.keys.push(keys);
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner).push(report.clone());
+        self.reports.lock().push(report.clone());
         Some(report)
     }
 }

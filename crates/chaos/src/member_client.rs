@@ -170,7 +170,7 @@ mod tests {
             let written = CallOutcome::Written { mod_revision: Some(Revision(7)) };
             assert_eq!(client.perform("k", &put()).await.unwrap(), written);
         }
-        assert_eq!(*reach.connected.lock().unwrap(), ["a", "b", "c", "d", "e"], "each once");
+        assert_eq!(*reach.connected.lock(), ["a", "b", "c", "d", "e"], "each once");
     }
 
     #[tokio::test]

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -139,20 +140,20 @@ async fn look(known: &RwLock<AddressCache>, name: &str, address: &str) {
     if let Ok(mut found) = lookup_host(address).await
         && let Some(address) = found.next()
     {
-        known.write().unwrap_or_else(PoisonError::into_inner).set(name, address, Instant::now());
+        known.write().set(name, address, Instant::now());
     }
 }
 
 impl Reach for Names {
     fn members(&self) -> Vec<String> {
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read();
         let is_member = |name: &&String| !self.come_and_go || known.is_there(name);
         self.members.iter().filter(is_member).cloned().collect()
     }
 
     fn connect<'a>(&'a self, member: &'a str) -> Connecting<'a> {
         Box::pin(async move {
-            let address = self.known.read().unwrap_or_else(PoisonError::into_inner).address(member);
+            let address = self.known.read().address(member);
             let unknown = || io::Error::new(io::ErrorKind::NotFound, "its name was never resolved");
             dial(address.ok_or_else(unknown)?).await
         })

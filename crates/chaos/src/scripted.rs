@@ -1,8 +1,8 @@
 //! Members for tests that do what they are told.
 
 use std::io;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use crate::{Connecting, Reach, Stream};
@@ -46,7 +46,7 @@ impl Reach for Scripted {
     }
 
     fn connect<'a>(&'a self, member: &'a str) -> Connecting<'a> {
-        self.connected.lock().unwrap().push(member.to_owned());
+        self.connected.lock().push(member.to_owned());
         let does = self.members.iter().find(|(name, _)| *name == member).unwrap().1;
         Box::pin(async move {
             if matches!(does, Does::Refuse) {

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::process::Stdio;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_client::tls::Connector;
 use kuberaft_server::k8s::{Admin, Deletion, KubeError, ObservedStatefulSet};
+use parking_lot::RwLock;
 use tokio::process::Command;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
@@ -99,12 +100,12 @@ struct PodAccess {
 
 impl PodAccess {
     fn seen(&self) -> ObservedStatefulSet {
-        self.seen.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.seen.read().clone()
     }
 
     /// Takes over what is seen now; of a pod that has no address the last one stays known.
     fn update(&self, mut seen: ObservedStatefulSet) {
-        let mut last = self.seen.write().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.seen.write();
         for (name, pod) in &last.pods {
             if let Some(now) = seen.pods.get_mut(name) {
                 now.ip = now.ip.or(pod.ip);

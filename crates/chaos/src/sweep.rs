@@ -1,11 +1,12 @@
 //! Goes through many keys with several connections: reads what was acknowledged, deletes what was written.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use kuberaft_sim::linearizability::{Call, CallOutcome};
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::{Condition, Instant};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -50,10 +51,10 @@ pub(super) async fn read_back(
     let result = Arc::new(Mutex::new(ReadBack::default()));
     let noted = Arc::clone(&result);
     sweep(shared, keys, Call::Get, move |(key, expected), answer| {
-        noted.lock().unwrap_or_else(PoisonError::into_inner).add(key, expected, answer);
+        noted.lock().add(key, expected, answer);
     })
     .await;
-    std::mem::take(&mut *result.lock().unwrap_or_else(PoisonError::into_inner))
+    std::mem::take(&mut *result.lock())
 }
 
 /// Deletes these keys; returns how many may be left.
@@ -65,10 +66,10 @@ pub(super) async fn delete(
     let noted = Arc::clone(&left);
     let call = Call::Delete { condition: Condition::Always };
     sweep(shared, keys.map(|key| (key, String::new())), call, move |_, answer| {
-        *noted.lock().unwrap_or_else(PoisonError::into_inner) += u64::from(answer.is_none());
+        *noted.lock() += u64::from(answer.is_none());
     })
     .await;
-    *left.lock().unwrap_or_else(PoisonError::into_inner)
+    *left.lock()
 }
 
 /// Asks for every key until it is answered. Once nothing was answered for as long as the settings are patient, the
@@ -87,9 +88,9 @@ async fn sweep(
         let (call, note) = (call.clone(), note.clone());
         readers.spawn(async move {
             let mut client = shared.member_client(reader);
-            let next = || keys.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let next = || keys.lock().next();
             let latest = |at: Option<Instant>| {
-                let mut latest = answered_at.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut latest = answered_at.lock();
                 *latest = at.map_or(*latest, |at| at.max(*latest));
                 *latest
             };

@@ -4,9 +4,10 @@
 //! others when it connects to them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use kuberaft_types::NodeId;
+use parking_lot::RwLock;
 
 /// What the address of a Unix socket begins with, among those that a peer is dialled at.
 pub(crate) const UNIX_PREFIX: &str = "unix://";
@@ -56,16 +57,16 @@ impl MemberUrls {
     /// Returns another member's URLs, which are empty until it has connected.
     #[must_use]
     pub fn of(&self, other: NodeId) -> AdvertisedUrls {
-        self.others.read().unwrap_or_else(PoisonError::into_inner).get(&other).cloned().unwrap_or_default()
+        self.others.read().get(&other).cloned().unwrap_or_default()
     }
 
     pub(crate) fn forget(&self, other: NodeId) {
-        self.others.write().unwrap_or_else(PoisonError::into_inner).remove(&other);
+        self.others.write().remove(&other);
     }
 
     pub(crate) fn record(&self, other: NodeId, urls: AdvertisedUrls) {
         if urls.fits() {
-            self.others.write().unwrap_or_else(PoisonError::into_inner).insert(other, urls);
+            self.others.write().insert(other, urls);
         }
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! A follower otherwise learns of a commit with the next append or heartbeat, which saves a message for each lone write.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 const REMEMBERED: Duration = Duration::from_mins(1);
@@ -17,12 +18,12 @@ impl StaleReaders {
     /// Notes a stale read, and returns whether it is the first for a while.
     #[must_use]
     pub fn note_read(&self) -> bool {
-        let before = self.0.lock().unwrap_or_else(PoisonError::into_inner).replace(Instant::now());
+        let before = self.0.lock().replace(Instant::now());
         !is_recent(before)
     }
 
     pub(crate) fn exist(&self) -> bool {
-        is_recent(*self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        is_recent(*self.0.lock())
     }
 }
 

@@ -2,10 +2,11 @@
 //! still. A task that ends by itself ends the process; a thread that stands still fails the liveness probe.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinHandle};
@@ -199,7 +200,7 @@ impl ThreadMonitor {
     }
 
     fn threads(&self) -> MutexGuard<'_, Vec<(&'static str, Arc<Beat>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

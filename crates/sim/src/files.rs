@@ -2,10 +2,11 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_replica::storage::files::{File, Files};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::disk::SimDisk;
 
@@ -36,7 +37,7 @@ impl SimFiles {
 
     /// The disk itself.
     pub(super) fn disk(&self) -> MutexGuard<'_, SimDisk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn file(&self, file: usize) -> SimFile {

@@ -1,7 +1,8 @@
 //! How many seeds it takes until a rule is broken.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::run::{RunFailure, RunPlan, run};
 
@@ -30,7 +31,7 @@ pub fn hunt(start: u64, most: u64, jobs: usize, plan: impl Fn(u64) -> RunPlan + 
                     if let Some(failure) = run(&plan(seed), false).failure {
                         // Seeds below this one are under way or done, and may still turn out to be the first.
                         end.fetch_min(seed, Ordering::Relaxed);
-                        let mut first = first.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut first = first.lock();
                         if first.as_ref().is_none_or(|(other, _)| seed < *other) {
                             *first = Some((seed, failure));
                         }
@@ -39,7 +40,7 @@ pub fn hunt(start: u64, most: u64, jobs: usize, plan: impl Fn(u64) -> RunPlan + 
             });
         }
     });
-    match first.into_inner().unwrap_or_else(PoisonError::into_inner) {
+    match first.into_inner() {
         Some((seed, failure)) => Hunt { seeds: seed - start + 1, failure: Some(failure) },
         None => Hunt { seeds: most, failure: None },
     }

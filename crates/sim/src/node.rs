@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ use kuberaft_replica::parts::{
 use kuberaft_replica::storage::{Checkpoint, StorageError};
 use kuberaft_types::internal::Random;
 use kuberaft_types::{Instant, LogIndex, NodeId, ProposalId, RequestId};
+use parking_lot::Mutex;
 
 use crate::clients::{Reply, Token};
 use crate::clock::Clock;

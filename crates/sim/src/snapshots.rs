@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::PoisonError;
 
 use kuberaft_core::health::Stage;
 use kuberaft_raft::{Event, RoleName};
@@ -80,7 +79,7 @@ impl Cluster {
         snapshots.receiving.expire(now);
         let waiting = std::iter::from_fn(|| changes.pop_front());
         let (before, written) = {
-            let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = state.lock();
             (state.checkpoint().applied, checkpointer.work_on(now, waiting, &mut *state))
         };
         checkpointer.note_finished(done_at);
@@ -214,7 +213,7 @@ impl Cluster {
         let replaced_bytes = machine.state.free_bytes().map_or(0, |_| machine.state.stored_bytes());
         let Process { dispatcher, state, snapshots, .. } = self.process(node);
         let term = dispatcher.core().raft().status(local).term;
-        let state = state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = state.lock();
         snapshots.receiving.set_replaced_bytes((!state.is_stand_in()).then_some(replaced_bytes));
         let next = snapshots.receiving.offer(now, term, free_bytes, from, header, move || state.stage())?;
         if next == Some(0) && !self.is_calm && self.random.chance(250) {

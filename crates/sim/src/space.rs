@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::PoisonError;
 
 use kuberaft_core::supervisor::RoomMeasure;
 use kuberaft_raft::internal::Advice;
@@ -25,7 +24,7 @@ impl Machine {
             // A small volume keeps no closed segment as trailing log.
             process.log.set_trailing_bytes(0);
         }
-        let state = process.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = process.state.lock();
         let verdict = process.disk_policy.judge(DiskMeasurement {
             free_bytes: self.free_bytes,
             log_volume: None,

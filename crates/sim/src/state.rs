@@ -7,8 +7,8 @@ mod damage;
 mod volume;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, mem};
 
 use kuberaft_core::health::RepairKind;
@@ -21,6 +21,7 @@ use kuberaft_replica::storage::state::{
 use kuberaft_replica::storage::{Checkpoint, StorageError};
 use kuberaft_types::internal::Random;
 use kuberaft_types::{Instant, LogPosition, RowRevision};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::volume::Volume;
 pub(super) use self::volume::{Failing, is_state_error};
@@ -160,7 +161,7 @@ pub(super) struct SharedStateDisk(Arc<Mutex<StateDisk>>);
 
 impl SharedStateDisk {
     fn disk(&self) -> MutexGuard<'_, StateDisk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Opens it for a process.
@@ -354,7 +355,7 @@ impl SimState {
     }
 
     fn disk(&self) -> MutexGuard<'_, StateDisk> {
-        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disk.lock()
     }
 
     fn fits(&self, records: &[StateRecord]) -> bool {

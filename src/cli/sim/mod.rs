@@ -4,7 +4,6 @@ mod planted;
 
 use std::fmt::Write;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -17,6 +16,7 @@ use kuberaft_sim::lies::WireCodec;
 use kuberaft_sim::mix::Mix;
 use kuberaft_sim::run::{RunFailure, RunOutcome, RunPlan, run, shrink};
 use kuberaft_sim::{run_archive, run_damage, run_follow, run_kubernetes, run_mixed, run_sick};
+use parking_lot::Mutex;
 
 use super::list::{CommaSeparated, list};
 use super::{CliError, file, plant, print};
@@ -273,7 +273,7 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
     let print = |line: &str| {
         if let Err(error) = print::text(line) {
             is_over.store(true, Ordering::Relaxed);
-            *failed.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(error);
+            *failed.lock() = Some(error);
         }
     };
     std::thread::scope(|scope| {
@@ -312,8 +312,8 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
         }
     });
     print(&format!("{}\n", tally.told(started.elapsed())));
-    let failed = failed.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let failed = failed.into_inner();
+    let found = found.into_inner();
     let Some((plan, failure)) = found else { return failed.map_or(Ok(()), Err) };
     Err(CliError::Failed(match args.mode() {
         Some("kubernetes") => {
@@ -331,7 +331,7 @@ fn run_seeds(args: &Sim) -> Result<(), CliError> {
 
 /// Of several seeds that failed at once, the smallest is shown.
 fn keep_first(found: &Mutex<Option<(RunPlan, RunFailure)>>, plan: RunPlan, failure: RunFailure) {
-    let mut found = found.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut found = found.lock();
     if found.as_ref().is_none_or(|(first, _)| plan.seed < first.seed) {
         *found = Some((plan, failure));
     }

@@ -1,6 +1,6 @@
 //! A counter that is only changed under a lock, by this client and through etcd's `Lock`.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base64::Engine;
@@ -8,6 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use http_body_util::Full;
 use hyper::Request;
 use kuberaft_client::store::{Entry, ErrorKind, LockGuard, Session, Txn, exists, get, put};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 

@@ -1,9 +1,9 @@
 //! Collects what the applications have checked, and knows when a client has no excuse.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kuberaft_types::internal::Backoff;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -57,7 +57,7 @@ pub(super) struct Oracle {
 }
 
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl Default for Oracle {

@@ -1,11 +1,12 @@
 //! Two keys that are always written together, and those who follow them. Their version numbers the writes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_client::store::{Entry, ErrorKind, Status, put};
 use kuberaft_types::Revision;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::App;

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::response::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_encode};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -173,7 +174,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for RefusalListener<S> {
         if let Poll::Ready(Err(error)) = &read
             && let Some(why) = refusal(error)
         {
-            *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
+            *self.heard.lock() = Some(why);
         }
         read
     }
@@ -240,7 +241,7 @@ impl Client {
         // The error reaches the caller that waits for an answer; not its cause, if none waits yet.
         let connection = tokio::spawn(async move {
             let ended = connection.await.err().and_then(|error| refusal(&error));
-            heard.lock().unwrap_or_else(PoisonError::into_inner).take().or(ended)
+            heard.lock().take().or(ended)
         });
         Ok(Self { sender, host, credentials: None, connection: Some(connection) })
     }

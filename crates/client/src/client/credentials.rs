@@ -1,13 +1,14 @@
 //! What a client authenticates with.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::header::HeaderValue;
+use parking_lot::Mutex;
 
 use crate::types::Password;
 
@@ -122,7 +123,7 @@ impl Credentials {
     #[must_use]
     pub fn header(&self) -> HeaderValue {
         let given = self.given();
-        let successor = self.successor.lock().unwrap_or_else(PoisonError::into_inner);
+        let successor = self.successor.lock();
         successor
             .as_ref()
             .filter(|successor| successor.of == given)
@@ -150,7 +151,7 @@ impl Credentials {
         // A proxy may echo the request's header.
         let header = token.to_str().ok().and_then(|token| bearer(token).ok());
         if let Some(header) = header.filter(|header| header.as_bytes().starts_with(LOGIN_TOKEN_START)) {
-            *self.successor.lock().unwrap_or_else(PoisonError::into_inner) = Some(Successor { of, header });
+            *self.successor.lock() = Some(Successor { of, header });
         }
     }
 
@@ -159,7 +160,7 @@ impl Credentials {
             CredentialSource::Fixed(header) => return header.clone(),
             CredentialSource::File(file) => &**file,
         };
-        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = last.lock();
         if last.0.elapsed() >= REREAD_INTERVAL {
             // If the file is being replaced or was a pipe, the last token may still be valid.
             let current = Some(path)
@@ -206,7 +207,7 @@ mod tests {
         let CredentialSource::File(shared) = &credentials.source else { panic!("it is a file") };
         for (content, expected) in [("second", "Bearer second"), ("", "Bearer second")] {
             std::fs::write(&file, content).unwrap();
-            shared.last.lock().unwrap().0 -= REREAD_INTERVAL;
+            shared.last.lock().0 -= REREAD_INTERVAL;
             assert_eq!(credentials.header(), expected);
         }
         assert!(Credentials::token_file(file.path()).unwrap_err().to_string().contains("one word"));

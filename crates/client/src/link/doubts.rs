@@ -6,10 +6,10 @@
 //! A write that is refused again and again goes without a bound in the end. That attempt is then the last one that can be applied.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use hyper::header::{HeaderMap, HeaderValue};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::locked;

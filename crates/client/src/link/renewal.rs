@@ -1,11 +1,11 @@
 //! Grants leases and keeps them alive. A lease counts from when its last acknowledged renewal was sent.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use super::feed::{ContactSender, duplicate};

@@ -1,8 +1,9 @@
 //! Remembers which endpoints have stopped responding, so that each is named once and not with every request.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Is called with an endpoint, as `host:port`, and the time for which it has not responded.
 pub type SilenceReporter = fn(&str, Duration);
@@ -42,6 +43,6 @@ impl SilentEndpoints {
     }
 
     fn addresses(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.addresses.lock()
     }
 }

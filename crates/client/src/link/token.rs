@@ -4,12 +4,12 @@
 //! token may have expired.
 
 use std::convert::Infallible;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
 use hyper::header::HeaderValue;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use super::policy::RequestKind;

@@ -1,7 +1,7 @@
 //! A stay at one endpoint, with the connections to it. A later stay there begins with none, because a new connection may
 //! lead to another member.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use hyper::client::conn::http2;
 use hyper::http::uri::{Authority, Scheme};
 use hyper::{Method, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 

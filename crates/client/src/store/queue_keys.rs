@@ -1,13 +1,14 @@
 //! Names a session's keys in queues, and deletes those that have come back.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use hyper::Method;
+use parking_lot::Mutex;
 
 use super::{Error, Store};
 use crate::client::admin::{json, json_request};

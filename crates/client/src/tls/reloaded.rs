@@ -2,9 +2,10 @@
 
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
@@ -63,7 +64,7 @@ impl ReloadedConfig {
 
     #[cfg(feature = "fuzzing")]
     pub(super) fn without_files(&self) -> Self {
-        let loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let loaded = self.loaded.lock();
         let loaded = Loaded::new(Arc::clone(&loaded.authorities), loaded.shown.clone());
         Self {
             derived: None,
@@ -105,7 +106,7 @@ impl ReloadedConfig {
         };
         let is_identity_current = shown.is_some();
 
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock();
         if authorities.is_some() || shown.is_some() {
             let authorities = authorities.unwrap_or_else(|| Arc::clone(&loaded.authorities));
             if let Ok(renewed) = Loaded::new(authorities, shown.or_else(|| loaded.shown.clone())) {

@@ -12,12 +12,13 @@ use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kuberaft_runtime::time_slice::in_background;
 use kuberaft_types::Password;
+use parking_lot::{Mutex, MutexGuard};
 use ring::hmac;
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard, oneshot};
 use tokio::task::spawn_blocking;
@@ -85,7 +86,7 @@ struct Turns<K, T>(Mutex<HashMap<K, Weak<Turn<T>>>>);
 struct Cache<T>(Mutex<HashSet<T>>);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// Whether `hash` has the form of a bcrypt hash.

@@ -1,11 +1,12 @@
 //! Tokens that are forged, expired or meant for others, and the turns of passwords.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use kuberaft_core::kv::access::{LoginId, LoginStamp};
 use kuberaft_types::{ClusterId, Password};
+use parking_lot::Mutex;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -187,8 +188,7 @@ async fn a_review_that_fails_is_no_verdict() {
         KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap(),
         Mutex::new(vec![Err("away".to_owned()), Ok(false), Ok(true)]),
     );
-    let review: ReviewToken =
-        Arc::new(move |_| Box::pin(std::future::ready(verdicts.lock().unwrap().pop().unwrap())));
+    let review: ReviewToken = Arc::new(move |_| Box::pin(std::future::ready(verdicts.lock().pop().unwrap())));
     let accounts = ServiceAccounts::new("kuberaft".into(), Some(review));
     accounts.set_keys(keys_of(&key));
     assert!(verify_account(&accounts, &key, json!({})).await.is_ok());
@@ -215,11 +215,11 @@ async fn one_address_with_many_wrong_passwords_does_not_keep_another_waiting() {
                 deadline,
             )
             .await;
-        order.lock().unwrap().push(verified.unwrap());
+        order.lock().push(verified.unwrap());
     };
     let flood = futures_util::future::join_all((0..10).map(|_| attempt(1, Password::new("wrong"))));
     tokio::join!(biased; flood, attempt(2, right.clone()));
-    assert_eq!(order.into_inner().unwrap().iter().position(|verified| *verified), Some(1));
+    assert_eq!(order.into_inner().iter().position(|verified| *verified), Some(1));
     assert_eq!(
         passwords
             .verify((None, Payer::default()), (&right, Some(&hash)), &false.into(), Instant::now())

@@ -1,10 +1,11 @@
 //! Remembers tokens whose signatures were verified, so that a request costs one hash and one lookup.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use kuberaft_core::kv::access::LoginId;
+use parking_lot::RwLock;
 use ring::digest::{SHA256, digest};
 
 const TOKENS_MAX: usize = 100_000;
@@ -51,7 +52,7 @@ impl VerifiedTokens {
     /// As in etcd, each use of a password's token keeps it valid on this member for `ttl_seconds` more. Many clients log in
     /// only once.
     pub(crate) fn get(&self, token: &str, now: u64, ttl_seconds: u64) -> Option<Login> {
-        let (key, tokens) = (key_of(token), self.0.read().unwrap_or_else(PoisonError::into_inner));
+        let (key, tokens) = (key_of(token), self.0.read());
         let (login, expires) = tokens.get(&key)?;
         let (known, extended) = (expires.load(Ordering::Relaxed), now.saturating_add(ttl_seconds));
         if known <= now {
@@ -64,11 +65,11 @@ impl VerifiedTokens {
     }
 
     pub(crate) fn remove(&self, token: &str) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&key_of(token));
+        self.0.write().remove(&key_of(token));
     }
 
     pub(crate) fn add(&self, token: &str, login: &Login, now: u64) {
-        let mut tokens = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tokens = self.0.write();
         if tokens.len() >= TOKENS_MAX {
             // Those that their signatures still prove can be verified again. Those that only their use keeps alive cannot.
             tokens.retain(|_, (login, expires)| login.expires <= now && *expires.get_mut() > now);

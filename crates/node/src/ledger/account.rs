@@ -4,8 +4,9 @@
 //! the first request is free, and for anything more the connection that has used that pool the longest is closed.
 
 use std::collections::btree_map::{BTreeMap, OccupiedEntry};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::{Budget, Holder, Ledger, Resource, Share};
@@ -54,7 +55,7 @@ pub(crate) struct StreamCharge {
 
 impl StrangerAccounts {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<ConnectionAccount>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Closes the oldest connection before `ticket`, and releases its shares ahead of its end.
@@ -65,7 +66,7 @@ impl StrangerAccounts {
         if let Some(account) = oldest.upgrade() {
             account.close("it has no credentials, and a newer connection needs its memory");
             // The caller has locked its own account, so waiting for another could deadlock.
-            if let Ok(mut balance) = account.balance.try_lock() {
+            if let Some(mut balance) = account.balance.try_lock() {
                 balance.shares = Default::default();
             }
         }
@@ -91,7 +92,7 @@ impl ConnectionAccount {
     }
 
     fn balance(&self) -> MutexGuard<'_, Balance> {
-        self.balance.lock().unwrap_or_else(PoisonError::into_inner)
+        self.balance.lock()
     }
 
     pub(crate) fn id(&self) -> u64 {

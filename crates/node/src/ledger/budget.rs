@@ -1,12 +1,13 @@
 //! Hands out shares of one resource, and queues those who must wait.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kuberaft_platform::metrics::{Histogram, Metrics, MutexMeter};
 use kuberaft_types::SMALL_REQUEST_BYTES;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -135,7 +136,7 @@ impl Budget {
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {
-        let mut book = self.0.book.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut book = self.0.book.lock();
         book.pools.is_short = self.is_short();
         book
     }

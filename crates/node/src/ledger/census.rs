@@ -4,7 +4,7 @@
 //! connections tell which clients are behind a holder.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{PoisonError, Weak};
+use std::sync::Weak;
 
 use kuberaft_client::client::internal::{TopClient, TopHolding};
 use kuberaft_types::internal::shown_name;
@@ -18,13 +18,7 @@ const STREAMS: [Resource; 3] = [Resource::WatchStreams, Resource::EventStreams, 
 impl Ledger {
     /// Returns what each client holds now, in no order. It also settles the work of the open connections in `traffic`.
     pub(crate) fn census(&self, traffic: &Traffic) -> Vec<TopHolding> {
-        let ports: Vec<_> = self
-            .ports
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .iter()
-            .filter_map(Weak::upgrade)
-            .collect();
+        let ports: Vec<_> = self.ports.lock().iter().filter_map(Weak::upgrade).collect();
         let mut rows = BTreeMap::<TopClient, TopHolding>::new();
         let mut add = |client: &TopClient, resource: Resource, amount: usize| {
             let row = rows.entry(client.clone()).or_default();

@@ -3,10 +3,11 @@
 //! Nobody knows whose a new connection is, so refusing it at the limit would keep everyone out. Another one is closed instead.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kuberaft_platform::tls::Idle;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -77,7 +78,7 @@ impl PortConnections {
         let (max, budget) = ((max as usize).max(1), ledger.of(Resource::Connections).shared());
         budget.change_bound(|others| others + max);
         let port = Arc::new(Self { max, budget, open: Mutex::default(), freed: Notify::new() });
-        let mut ports = ledger.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ports = ledger.ports.lock();
         ports.retain(|other| other.strong_count() > 0);
         ports.push(Arc::downgrade(&port));
         port
@@ -88,7 +89,7 @@ impl PortConnections {
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<u64, PortConnection>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     /// Waits for a slot for the connection that was just accepted. Only one task may call it at a time.

@@ -16,7 +16,7 @@ mod total;
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use account::StrangerAccounts;
 pub(crate) use account::{ConnectionAccount, StreamCharge};
@@ -25,6 +25,7 @@ pub use budget::{Budget, Share};
 pub(crate) use connections::{PortConnections, PortSlot};
 pub(crate) use holder::Holder;
 use kuberaft_platform::metrics::Metrics;
+use parking_lot::Mutex;
 pub use table::limits_table;
 pub(crate) use table::{Resource, STREAM_MEMORY_BYTES};
 use total::Total;

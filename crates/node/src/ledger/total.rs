@@ -5,10 +5,10 @@
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use kuberaft_runtime::resident_bytes;
+use parking_lot::Mutex;
 
 use crate::settings::ServiceSettings;
 
@@ -67,7 +67,7 @@ impl Total {
     }
 
     fn resident(&self) -> usize {
-        let mut sample = self.resident.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sample = self.resident.lock();
         sample.take_if(|(taken, _)| taken.elapsed() > SAMPLE_INTERVAL);
         sample.get_or_insert_with(|| (Instant::now(), resident_bytes().unwrap_or(0))).1
     }

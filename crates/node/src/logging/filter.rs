@@ -1,7 +1,8 @@
 //! Which lines are logged. It can change while the program runs, until it ends.
 
-use std::sync::{OnceLock, PoisonError, RwLock};
+use std::sync::OnceLock;
 
+use parking_lot::RwLock;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
@@ -84,7 +85,7 @@ pub fn follow_filter(text: &str, reload: impl Fn(EnvFilter) -> bool + Send + Syn
 
 /// The present filter; `None` if this process writes no log.
 pub fn filter() -> Option<String> {
-    CURRENT.get().map(|current| current.text.read().unwrap_or_else(PoisonError::into_inner).clone())
+    CURRENT.get().map(|current| current.text.read().clone())
 }
 
 /// Logs what this filter lets through from now on.
@@ -94,7 +95,7 @@ pub fn filter() -> Option<String> {
 pub fn set_filter(text: &str) -> Result<(), FilterError> {
     let filter = parse_filter(text)?;
     let current = CURRENT.get().ok_or(FilterError::NoLog)?;
-    let mut shown = current.text.write().unwrap_or_else(PoisonError::into_inner);
+    let mut shown = current.text.write();
     if !(current.reload)(filter) {
         return Err(FilterError::NoLog);
     }

@@ -10,15 +10,16 @@ mod targets;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, ErrorKind, Write};
 use std::panic::PanicHookInfo;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
 pub use filter::{FilterError, FilterSettings, filter, follow_filter, parse_filter, set_filter};
 use kuberaft_platform::metrics::IntCounter;
 use kuberaft_types::internal::Backoff;
+use parking_lot::RwLock;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Lines that may wait for the sink.
@@ -52,7 +53,7 @@ struct QueueStats {
 
 impl QueueStats {
     fn drop_line(&self) {
-        let counter = self.counter.read().unwrap_or_else(PoisonError::into_inner);
+        let counter = self.counter.read();
         self.dropped.fetch_add(1, Ordering::Relaxed);
         if let Some(counter) = &*counter {
             counter.inc();
@@ -92,7 +93,7 @@ impl Lines {
 
     /// Counts dropped lines in `counter` from now on, those so far included.
     pub fn count_in(&self, counter: IntCounter) {
-        let mut current = self.shared.counter.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.shared.counter.write();
         counter.inc_by(self.dropped());
         *current = Some(counter);
     }

@@ -1,7 +1,7 @@
 //! Leases: keys that are deleted when nobody renews them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuberaft_core::kv::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
@@ -12,6 +12,7 @@ use kuberaft_core::kv::{
 use kuberaft_core::supervisor::WitnessedTime;
 use kuberaft_runtime::driver::{Handle, Refusal, RefusalReason, WriteSource};
 use kuberaft_types::{Consistency, LeaseId, Revision};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
@@ -78,7 +79,7 @@ impl LeaseList {
     /// Returns how long a lease still lives, unless this is a secondary, which does not count down.
     pub(crate) fn remaining_seconds(&self, lease: &Lease) -> Option<u64> {
         // Locked for each lease, because a long list must not hold up the countdown.
-        let timer = self.timer.lock().unwrap_or_else(PoisonError::into_inner);
+        let timer = self.timer.lock();
         let counts = self.view.access().follow().following().is_none();
         counts.then(|| timer.remaining(lease.record().id, &self.view).unwrap_or_default().as_secs())
     }
@@ -345,8 +346,8 @@ impl LeaseKeeper {
         Self { timer, renewals, budget, was_overloaded }
     }
 
-    fn timer(&self) -> std::sync::MutexGuard<'_, LeaseTimer> {
-        self.timer.lock().unwrap_or_else(PoisonError::into_inner)
+    fn timer(&self) -> parking_lot::MutexGuard<'_, LeaseTimer> {
+        self.timer.lock()
     }
 
     /// Renews leases, together with others for which this is asked at the same time.
@@ -406,7 +407,7 @@ async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>, was_overloaded: A
             let (actions, is_behind) = {
                 // While a snapshot loads, the timer pauses. That can only make a lease end later.
                 let Some(view) = replica.store().map(|store| store.view()) else { break };
-                let mut timer = timer.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut timer = timer.lock();
                 let refuses = was_overloaded.swap(false, Ordering::Relaxed)
                     || status.is_space_low
                     || replica.rejects_growth();

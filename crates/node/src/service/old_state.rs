@@ -4,10 +4,11 @@
 //! a compaction. Each has a [`Hold`]. Above the budget, the holds that keep old rows end, the oldest first.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kuberaft_core::kv::{Row, View};
 use kuberaft_types::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::ledger::{Budget, Holder, Share};
@@ -67,7 +68,7 @@ impl OldState {
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.book.lock()
     }
 
     /// Registers rows of the store that take `bytes`, of which none is newer than `newest`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuberaft_core::health::{Ailment, Condition, FindingCode};
@@ -11,6 +11,7 @@ use kuberaft_platform::tls::Port;
 use kuberaft_runtime::driver;
 use kuberaft_runtime::supervision::ThreadMonitor;
 use kuberaft_types::NodeId;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::{mpsc, watch};
 
 use super::{ErrorCode, RequestError};
@@ -55,11 +56,11 @@ pub(super) struct ProcessNotices {
 
 impl Oversight {
     pub(super) fn notices(&self) -> RwLockReadGuard<'_, ProcessNotices> {
-        self.notices.read().unwrap_or_else(PoisonError::into_inner)
+        self.notices.read()
     }
 
     pub(super) fn notices_mut(&self) -> RwLockWriteGuard<'_, ProcessNotices> {
-        self.notices.write().unwrap_or_else(PoisonError::into_inner)
+        self.notices.write()
     }
 
     /// Connects the supervisor, and returns the state that it will publish.

@@ -1,8 +1,8 @@
 //! Limits, refusals, deadlines and who may ask for what, whatever the protocol.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use kuberaft_runtime::driver::{
     Change, Member, MemoryReplica, NewMember, Refusal, RefusalReason, ReplicaStatus, WriteOutcome,
 };
 use kuberaft_types::{Consistency, LogIndex, LogTime, NodeId, Revision};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::*;
@@ -114,7 +115,7 @@ async fn a_refusal_says_what_is_wrong_whether_it_may_be_done_and_when_to_come_ag
 #[tokio::test]
 async fn a_compressed_write_that_comes_before_its_level_is_committed_is_proposed_again_as_it_was() {
     let (service, replica) = started(ServiceSettings::default());
-    Arc::make_mut(&mut replica.status.write().unwrap().configuration).feature_level =
+    Arc::make_mut(&mut replica.status.write().configuration).feature_level =
         kuberaft_core::kv::COMPRESSION_LEVEL;
     replica.refuse(Some(Refusal::not_applied(RefusalReason::ClusterVersion)));
     // This replica refuses the plain entry too, after which there is nothing left to try.
@@ -130,7 +131,7 @@ async fn a_compressed_write_that_comes_before_its_level_is_committed_is_proposed
 #[tokio::test]
 async fn a_named_write_waits_until_the_level_that_it_needs_is_committed() {
     let (service, replica) = started(ServiceSettings::default());
-    Arc::make_mut(&mut replica.status.write().unwrap().configuration).feature_level =
+    Arc::make_mut(&mut replica.status.write().configuration).feature_level =
         kuberaft_core::kv::access::ACCESS_LEVEL;
     replica.refuse(Some(Refusal::not_applied(RefusalReason::ClusterVersion)));
     let commit = async {
@@ -282,7 +283,7 @@ struct FakeLeader(Mutex<(Vec<AdminOutcome>, Vec<bool>)>);
 impl ToLeader for FakeLeader {
     fn ask_leader(&self, leader: NodeId, _: AdminRequest, again: bool, _: Duration) -> AdminFuture<'_> {
         assert_eq!(leader, NodeId(2));
-        let (answers, asked) = &mut *self.0.lock().unwrap();
+        let (answers, asked) = &mut *self.0.lock();
         asked.push(again);
         let answer = answers.pop().unwrap();
         Box::pin(async { answer })
@@ -292,7 +293,7 @@ impl ToLeader for FakeLeader {
 /// What a follower tells an administrator whose leader gives these answers, and what the leader was asked.
 async fn through_a_follower(mut answers: Vec<AdminOutcome>) -> (Result<LogIndex, RequestError>, Vec<bool>) {
     let (service, replica) = (Service::sample(ServiceSettings::default()), MemoryReplica::leader());
-    replica.status.write().unwrap().leader = Some(NodeId(2));
+    replica.status.write().leader = Some(NodeId(2));
     answers.reverse();
     let leader = Arc::new(FakeLeader(Mutex::new((answers, Vec::new()))));
     let to_leader = Arc::clone(&leader) as _;
@@ -301,7 +302,7 @@ async fn through_a_follower(mut answers: Vec<AdminOutcome>) -> (Result<LogIndex,
     let change = Change { remove: vec![NodeId(3)], ..Change::default() };
     let outcome =
         service.members.change_cluster(AdminRequest::Change { change, expected: None }, soon()).await;
-    let asked = leader.0.lock().unwrap().1.clone();
+    let asked = leader.0.lock().1.clone();
     (outcome, asked)
 }
 
@@ -360,7 +361,7 @@ async fn a_node_joins_unless_its_name_is_in_use() {
     assert_eq!(join(9, "new").await.unwrap_err().reason, AdminReason::InProgress);
     let mut configuration = (*replica.handle.status().configuration).clone();
     configuration.learners.insert(NodeId(9), Member::default());
-    replica.status.write().unwrap().configuration = Arc::new(configuration);
+    replica.status.write().configuration = Arc::new(configuration);
     assert_eq!(join(9, "new").await, Ok(LogIndex(1)));
 }
 

@@ -6,7 +6,7 @@ mod turns;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuberaft_core::kv::access::{Need, Principal};
@@ -14,6 +14,7 @@ use kuberaft_core::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId, lost_r
 use kuberaft_platform::metrics::{IntGauge, Metered, Metrics, MutexMeter};
 use kuberaft_runtime::driver::Handle;
 use kuberaft_types::{Revision, RowRevision};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
@@ -285,7 +286,7 @@ impl Watchers {
     }
 
     fn state(&self) -> Metered<'_, MutexGuard<'_, State>> {
-        self.meter.hold(self.state.lock().unwrap_or_else(PoisonError::into_inner))
+        self.meter.hold(self.state.lock())
     }
 }
 
@@ -311,7 +312,7 @@ impl State {
 
 impl ReadyWatchers {
     fn ids(&self) -> MutexGuard<'_, BTreeSet<WatcherId>> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ids.lock()
     }
 
     fn add(&self, id: WatcherId) {

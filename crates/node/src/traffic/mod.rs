@@ -12,13 +12,13 @@ mod trace;
 mod work;
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use kuberaft_client::client::internal::{SlowRequest, TopCause, TopCounts, TopKeys, TopReport};
 use kuberaft_core::kv::RowChange;
 use kuberaft_types::internal::key_group;
 pub(crate) use merge::merged;
+use parking_lot::Mutex;
 pub(crate) use sketch::LEADERS;
 use sketch::Sketch;
 use tokio::time::Instant;
@@ -130,7 +130,7 @@ pub(crate) struct Traffic(Mutex<VecDeque<(Instant, TrafficTables)>>);
 
 impl Traffic {
     fn update(&self, now: Instant, update: impl FnOnce(&mut TrafficTables)) {
-        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.0.lock();
         if slots.back().is_none_or(|(end, _)| now >= *end) {
             if slots.len() == SLOTS {
                 slots.pop_front();
@@ -201,13 +201,7 @@ impl Traffic {
         loop {
             // Requests wait for the lock, so it is held for one slot at a time.
             let is_next = |end: Instant| Some(end) > copied && end + TRAFFIC_WINDOW > now + SLOT;
-            let next = self
-                .0
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .iter()
-                .find(|(end, _)| is_next(*end))
-                .cloned();
+            let next = self.0.lock().iter().find(|(end, _)| is_next(*end)).cloned();
             let Some((end, tables)) = next else { return merged(&reports, LEADERS) };
             reports.push(tables.into_report());
             copied = Some(end);

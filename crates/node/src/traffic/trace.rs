@@ -1,7 +1,7 @@
 //! What is noted about one request while it runs.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use kuberaft_client::client::internal::TopClient;
 use kuberaft_core::kv::{Filter, Keys, Op, RangeRequest, SortBy, Txn, View};
 use kuberaft_types::Revision;
 use kuberaft_types::internal::{on_one_line, shown_name};
+use parking_lot::{Mutex, MutexGuard};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -255,7 +256,7 @@ impl RequestTrace {
     }
 
     pub(crate) fn notes(&self) -> Option<MutexGuard<'_, RequestNotes>> {
-        Some(self.0.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(self.0.as_ref()?.lock())
     }
 
     pub(crate) fn note(&self, note: impl FnOnce(&mut RequestNotes)) {

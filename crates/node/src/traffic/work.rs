@@ -6,12 +6,13 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kuberaft_client::client::internal::TopClient;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::{RequestTrace, Traffic};
@@ -41,7 +42,7 @@ pub(crate) struct WorkTab {
 
 impl WorkTab {
     fn request(&self) -> MutexGuard<'_, RequestTrace> {
-        self.request.lock().unwrap_or_else(PoisonError::into_inner)
+        self.request.lock()
     }
 
     pub(crate) fn turn_to(&self, trace: &RequestTrace) {

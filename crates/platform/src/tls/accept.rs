@@ -1,12 +1,13 @@
 //! Handshakes of those that connect: bounded in time, refusals counted and logged without filling the log.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use kuberaft_client::tls::Wire;
 use kuberaft_client::tls::internal::authorities::UnusableIssuer;
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsStream};
@@ -140,7 +141,7 @@ impl Acceptor {
             return tracing::debug!(port = port.name(), %from, "a connection ended before its handshake");
         }
         refused.inc();
-        let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut log = log.lock();
         if log.last.is_some_and(|last| last.elapsed() < LOG_INTERVAL) {
             log.unlogged += 1;
             return;

@@ -2,13 +2,14 @@
 //! certificate has reached half of its time.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kuberaft_client::tls::internal::authorities::Authorities;
 use kuberaft_client::tls::internal::certificates;
 use kuberaft_client::tls::internal::certificates::{CertificateAndKey, provider};
 use kuberaft_client::tls::{IdentitySettings, TlsError};
+use parking_lot::RwLock;
 use prometheus::IntGaugeVec;
 use rcgen::ExtendedKeyUsagePurpose;
 use tokio::signal::unix::{SignalKind, signal};
@@ -99,11 +100,11 @@ impl HeldSecret {
 
     /// Replaces the text; ports use it from their next look on.
     pub fn set(&self, text: Vec<u8>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = text;
+        *self.0.write() = text;
     }
 
     fn text(&self) -> Vec<u8> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 }
 
@@ -274,7 +275,7 @@ impl Port {
     }
 
     pub(super) fn material(&self) -> Arc<Material> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner).material)
+        Arc::clone(&self.current.read().material)
     }
 
     /// Takes over what the files hold now. May block on them.
@@ -288,12 +289,12 @@ impl Port {
     fn take_over(&self, contents: Vec<Vec<u8>>) -> Result<(), TlsError> {
         let is_current =
             |current: &LoadedMaterial| current.contents == contents && !current.material.is_due();
-        if is_current(&self.current.read().unwrap_or_else(PoisonError::into_inner)) {
+        if is_current(&self.current.read()) {
             return Ok(());
         }
         let material = Arc::new(self.files.make(&contents, &self.administrators)?);
         tracing::info!(port = self.name(), certificate = material.described, "took over new certificates");
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = LoadedMaterial { contents, material };
+        *self.current.write() = LoadedMaterial { contents, material };
         self.report_expiries();
         Ok(())
     }

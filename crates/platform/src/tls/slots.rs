@@ -2,10 +2,11 @@
 //! closed for it, so that clients with unused connections keep nobody out.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// Pause before another look for an idle connection, if none was.
@@ -123,7 +124,7 @@ impl Slots {
     }
 
     fn open(&self) -> MutexGuard<'_, HashMap<u64, OpenConnection>> {
-        self.0.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.open.lock()
     }
 }
 

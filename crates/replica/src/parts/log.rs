@@ -1,9 +1,10 @@
 //! The log's part: appends, flushes, acknowledges; installs snapshots, drops what nobody needs.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use kuberaft_raft::{AppendEntries, Entry, Event, HardState, LogInput, Message, Snapshot};
 use kuberaft_types::{IoId, LogIndex, NodeId, StagedId};
+use parking_lot::Mutex;
 
 use super::disk_policy::{DiskVerdict, LogExtent};
 use super::log_hold::LogHold;
@@ -231,10 +232,10 @@ impl<F: Files, S: CheckpointStore> ReplicaLog<F, S> {
             configuration_index: snapshot.configuration_index,
             installed: true,
         };
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).install(staging, checkpoint)?;
+        self.state.lock().install(staging, checkpoint)?;
         let (state, position) = (Arc::clone(&self.state), snapshot.position);
         let load = move || {
-            let state = state.lock().unwrap_or_else(PoisonError::into_inner);
+            let state = state.lock();
             assert_eq!(state.checkpoint().applied, position, "the state changed before apply loaded it");
             read_store(&*state)
         };

@@ -7,10 +7,11 @@
 //! fork. Readers keep the earlier state until the fork replaces it, which is before any client hears of the change.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 
 use kuberaft_core::kv::{CompactedHistory, QuotaRecord, StateRecord, Store, View};
 use kuberaft_types::{FeatureLevel, LogTime, Revision};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::storage::StorageError;
 use crate::storage::state::CheckpointStore;
@@ -135,12 +136,12 @@ impl SharedStore {
     /// [`View::access_only`] of the state. Every request asks for it, so it does not wait for apply or for a snapshot.
     #[must_use]
     pub fn access(&self) -> Arc<View> {
-        Arc::clone(&self.access.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.access.read())
     }
 
     fn publish_access(&self, state: &View) {
         if state.access_index() != self.access().access_index() {
-            *self.access.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(state.access_only());
+            *self.access.write() = Arc::new(state.access_only());
         }
     }
 
@@ -192,7 +193,7 @@ impl SharedStore {
     /// Returns whether nobody reads the state at this moment, and no compaction is near or has left rows to free. Freeing the last
     /// row of a deleted value file closes it, which waits for the disk. Nor may entries up to `time` have many outcomes to evict.
     pub(super) fn is_at_rest(&self, time: LogTime) -> bool {
-        self.slot.try_write().is_ok_and(|slot| {
+        self.slot.try_write().is_some_and(|slot| {
             slot.store.is_swept()
                 && slot.store.keeps_history(super::light::GROWTH_BYTES_MAX)
                 && slot.store.evicts_few(time)
@@ -200,11 +201,11 @@ impl SharedStore {
     }
 
     fn slot(&self) -> RwLockReadGuard<'_, StoreSlot> {
-        self.slot.read().unwrap_or_else(PoisonError::into_inner)
+        self.slot.read()
     }
 
     fn slot_mut(&self) -> RwLockWriteGuard<'_, StoreSlot> {
-        self.slot.write().unwrap_or_else(PoisonError::into_inner)
+        self.slot.write()
     }
 
     /// Has apply call `take` whenever an entry compacts, for whatever reason. It must not block. Only the first call counts.
@@ -298,7 +299,7 @@ mod tests {
         };
         shared.change(|store| {
             put(store, "before");
-            assert!(shared.slot.try_read().is_err());
+            assert!(shared.slot.try_read().is_none());
             store.release_readers();
             put(store, "after");
             assert_eq!(shared.slot.try_read().unwrap().store.len(), 1);

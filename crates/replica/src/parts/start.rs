@@ -1,11 +1,12 @@
 //! The start of a replica, which a node and the simulator share: [`recover`] reads the disk, and [`start_replica`] makes the parts
 //! that run. In between, the caller asks the other members whether this replica may start.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_plant::{Plant, Planted};
 use kuberaft_types::Instant;
+use parking_lot::Mutex;
 
 use super::recovery::{RecoveredReplica, RecoveryError, StoredReplica, recover};
 use super::snapshot::{Receiving, Shelf};
@@ -73,14 +74,14 @@ pub fn start_replica<F: Files, S: CheckpointStore, W: Waiters>(
     let RecoveredReplica { mut core, mut log, mut apply, store, state, shelf, .. } = recovered;
     let StartSettings { first_id, credits, lanes, checkpoint_interval, disk_reserve_bytes } = settings;
     let file_bytes = value_file_bytes(disk_reserve_bytes);
-    state.lock().unwrap_or_else(PoisonError::into_inner).set_disk_limits(disk_reserve_bytes, file_bytes);
-    let cache = state.lock().unwrap_or_else(PoisonError::into_inner).value_cache();
+    state.lock().set_disk_limits(disk_reserve_bytes, file_bytes);
+    let cache = state.lock().value_cache();
     log.repair.is_enabled = cache.is_some_and(|cache| cache.repairs.is_enabled());
     let mut checkpointer = Checkpointer::new(now, checkpoint_interval, apply.view_wanted());
     if let Some(records) = apply.unwritten.take() {
         checkpointer.take(apply.batch_changes(records, false));
     }
-    core.checkpointed = state.lock().unwrap_or_else(PoisonError::into_inner).checkpoint().applied.index;
+    core.checkpointed = state.lock().checkpoint().applied.index;
     let settled = core.apply_ahead();
     if !Planted::from(core.raft().settings().rules).is(Plant::CheckpointAheadOfLog) {
         checkpointer.stay_behind(settled);

@@ -95,7 +95,7 @@ fn leader_cut() -> (Cut, Store) {
 
 /// Moves a cut into a replica's staging, and returns what the core is told.
 fn receive(replica: &TestReplica, cut: &Cut) -> Event {
-    let staging = replica.state.lock().unwrap().stage().unwrap();
+    let staging = replica.state.lock().stage().unwrap();
     let mut incoming = IncomingSnapshot::new(LEADER, cut.header(7), staging);
     let mut is_whole = false;
     cut.chunks(7, 0, |chunk: Chunk| {
@@ -192,7 +192,7 @@ fn a_received_snapshot_is_durable_before_it_is_the_state_and_acknowledged_when_i
         configuration_index: LogIndex(700),
         installed: true,
     };
-    assert_eq!(*replica.state.lock().unwrap().checkpoint(), covered);
+    assert_eq!(*replica.state.lock().checkpoint(), covered);
     assert_eq!(replica.store.read().unwrap().len(), 3, "the state is apply's to replace");
 
     let applied = apply(&mut replica, &mut out);
@@ -539,7 +539,7 @@ fn late_changes_do_not_damage_a_snapshot_that_is_not_loaded_yet() {
     // They fill more than one block, so they would reach the disk without a commit.
     let late = replica.apply.batch_changes(vec![StateRecord::Compaction(Revision(2)); 10_000], false);
     let mut checkpointer = Checkpointer::default();
-    checkpointer.work_on(Instant(0), [late].into_iter(), &mut *replica.state.lock().unwrap()).unwrap();
+    checkpointer.work_on(Instant(0), [late].into_iter(), &mut *replica.state.lock()).unwrap();
     apply(&mut replica, &mut out);
     assert_eq!(replica.store.summary().hash, leader.hash());
 }

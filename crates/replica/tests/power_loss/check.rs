@@ -176,7 +176,7 @@ fn go_on(
     replica.log.wal().append(&append);
     replica.log.wal().flush().map_err(|error| error.to_string())?;
     let checkpoint = replica.apply.checkpoint();
-    let mut state = replica.state.lock().map_err(|error| error.to_string())?;
+    let mut state = replica.state.lock();
     state.commit(checkpoint).map_err(|error| error.to_string())?;
     Ok(position)
 }

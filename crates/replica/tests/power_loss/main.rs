@@ -20,11 +20,11 @@ mod run;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 use check::{Notable, check};
 use disk::{Disk, Luck};
 use kuberaft_plant::Planted;
+use parking_lot::Mutex;
 use run::{Run, run};
 
 const STEPS: usize = 120;
@@ -116,7 +116,7 @@ fn lose_power(run: &Run, seed: u64, images: usize, tally: &mut Tally) {
                     run.journal[taken..cut].iter().for_each(|operation| disk.take(operation));
                     taken = cut;
                     let outcome = image(run, seed, number, cut, &disk);
-                    all.lock().unwrap_or_else(PoisonError::into_inner).add(outcome);
+                    all.lock().add(outcome);
                 }
             });
         }
@@ -144,7 +144,7 @@ fn image(run: &Run, seed: u64, number: usize, cut: usize, disk: &Disk<'_>) -> Re
 
 #[test]
 fn whatever_was_acknowledged_survives_power_loss() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = ALONE.lock();
     let first = from_environment("KUBERAFT_POWER_LOSS_SEED", 1);
     let images = from_environment("KUBERAFT_POWER_LOSS_IMAGES", 2400);
     let runs = images.div_ceil(IMAGES_PER_RUN);
@@ -177,7 +177,7 @@ fn whatever_was_acknowledged_survives_power_loss() {
 fn planted_bugs_of_the_log_are_found() {
     use kuberaft_plant::Plant;
 
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = ALONE.lock();
     for plant in [Plant::NoFlush, Plant::TruncationNotWritten, Plant::ResetDropsVote] {
         let mut tally = Tally::default();
         for seed in 1..=2 {

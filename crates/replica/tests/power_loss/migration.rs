@@ -6,7 +6,6 @@ use std::io::Read;
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::PoisonError;
 
 use flate2::read::GzDecoder;
 use kuberaft_plant::Planted;
@@ -61,7 +60,7 @@ fn content(root: &Path) -> String {
 
 #[test]
 fn a_migration_survives_power_loss_at_every_step() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = ALONE.lock();
     let place = temporary();
     recorder::begin(place.path());
     unpack(place.path());

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// A file or directory, whatever its name; the root is 0.
 pub(crate) type Node = usize;
@@ -62,13 +63,13 @@ pub(crate) fn with<T>(call: impl FnOnce(Option<&mut Recorder>) -> T) -> T {
     if !IS_RECORDING.load(Ordering::Acquire) {
         return call(None);
     }
-    let mut recorder = RECORDER.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut recorder = RECORDER.lock();
     call(recorder.as_mut())
 }
 
 /// Begins to record what is done below `root`, an empty directory.
 pub(crate) fn begin(root: &Path) {
-    *RECORDER.lock().unwrap_or_else(PoisonError::into_inner) = Some(Recorder {
+    *RECORDER.lock() = Some(Recorder {
         root: root.to_owned(),
         directories: BTreeMap::from([(0, Names::new())]),
         next: 1,
@@ -80,13 +81,13 @@ pub(crate) fn begin(root: &Path) {
 
 /// Operations recorded so far.
 pub(crate) fn recorded() -> usize {
-    RECORDER.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map_or(0, |one| one.journal.len())
+    RECORDER.lock().as_ref().map_or(0, |one| one.journal.len())
 }
 
 /// Ends the recording.
 pub(crate) fn end() -> Vec<Operation> {
     IS_RECORDING.store(false, Ordering::Release);
-    let recorder = RECORDER.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let recorder = RECORDER.lock().take();
     recorder.map_or_default(|recorder| recorder.journal)
 }
 

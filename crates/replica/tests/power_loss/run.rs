@@ -9,7 +9,7 @@ mod install;
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kuberaft_core::kv::{Action, Command, Condition, StateRecord, Txn};
@@ -23,6 +23,7 @@ use kuberaft_replica::storage::state::{CheckpointStore, SledStagingArea, SledSto
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Checkpoint, DataDir, Lock, NewData, Remake};
 use kuberaft_types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::random::Random;
 use super::recorder;
@@ -163,7 +164,7 @@ struct Parts {
 
 impl Parts {
     fn state(&self) -> MutexGuard<'_, SledStore> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     /// What the log leaves to another thread.

@@ -4,7 +4,7 @@
 
 use std::mem::take;
 use std::sync::mpsc::{Receiver, RecvError};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kuberaft_core::health::StageTimer;
@@ -23,7 +23,6 @@ use super::core_thread::CoreSender;
 use super::defragmenter::Defragmenter;
 use super::messages::{Callers, Completion};
 use super::observe::CoreReport;
-use super::repair_thread::locked;
 use super::shutdown::ReplicaFailure;
 use super::snapshots::SendSnapshot;
 use super::stamps::Stamps;
@@ -376,4 +375,7 @@ pub(super) fn run(
         }
     }
     Ok(())
+}
+fn locked(applier: &Mutex<Applier>) -> MutexGuard<'_, Applier> {
+    applier.lock().unwrap_or_else(PoisonError::into_inner)
 }

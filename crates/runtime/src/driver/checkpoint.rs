@@ -1,7 +1,7 @@
 //! The checkpoint's thread, and the queue of what apply changed. [`Checkpointer`] decides what is written when.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError, bounded};
@@ -13,6 +13,7 @@ use kuberaft_replica::parts::{BatchChanges, Checkpointer};
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::Instant;
+use parking_lot::Mutex;
 
 use super::clock::now;
 use super::messages::Completion;
@@ -221,16 +222,16 @@ fn run<S: CheckpointStore>(
     metrics: &Metrics,
 ) -> Result<(), ReplicaFailure> {
     time_slice::lengthen();
-    let covered = state.lock().unwrap_or_else(PoisonError::into_inner).checkpoint().applied.index;
+    let covered = state.lock().checkpoint().applied.index;
     metrics.raft_snapshot_index.set(i64::try_from(covered.0).unwrap_or(i64::MAX));
     let mut size = SizeGauge::new(&metrics.storage_bytes);
-    size.set(state.lock().unwrap_or_else(PoisonError::into_inner).size_bytes()?);
+    size.set(state.lock().size_bytes()?);
     let waiting = metrics.queue_length.with_label_values(&["checkpoint"]);
     loop {
         waiting.set(i64::try_from(changes.len()).unwrap_or(i64::MAX));
         let is_last = changes.wait(checkpointer.next_at()) && changes.len() == 0;
         let written = {
-            let state = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
+            let state = &mut *state.lock();
             let (started, before) = (std::time::Instant::now(), state.checkpoint().applied);
             let work = || {
                 if is_last {

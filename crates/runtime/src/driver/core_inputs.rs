@@ -2,7 +2,6 @@
 //! within a heartbeat. A later input replaces an earlier one of its kind, so nobody ever waits for room in a queue.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kuberaft_raft::Configuration;
@@ -10,10 +9,10 @@ use kuberaft_raft::internal::{Advice, Input};
 use kuberaft_replica::parts::turn::Dispatcher;
 use kuberaft_replica::parts::{Circumstances, DiskRoom, LogExtent};
 use kuberaft_types::{LogIndex, NodeId};
+use parking_lot::Mutex;
 
 use super::clock;
 use super::messages::Callers;
-use super::repair_thread::locked;
 
 #[derive(Default)]
 pub(super) struct CoreInputs {
@@ -72,7 +71,7 @@ impl CoreInputs {
     }
 
     fn change(&self, change: impl FnOnce(&mut WaitingInputs)) {
-        change(&mut locked(&self.waiting));
+        change(&mut self.waiting.lock());
         self.has_changed.store(true, Ordering::Release);
     }
 
@@ -89,7 +88,7 @@ impl CoreInputs {
     fn deliver_changes(&self, dispatcher: &mut Dispatcher<Callers>) {
         // The core runs without the lock, so that it holds up no other thread.
         let taken = {
-            let mut waiting = locked(&self.waiting);
+            let mut waiting = self.waiting.lock();
             let circumstances = waiting.circumstances.clone();
             std::mem::replace(&mut *waiting, WaitingInputs { circumstances, ..WaitingInputs::default() })
         };
@@ -113,7 +112,7 @@ mod tests {
     #[test]
     fn watchers_that_are_reported_before_the_members_are_known_stay_until_their_member_is_removed() {
         let (inputs, mut members) = (CoreInputs::default(), Configuration::default());
-        let watched = || locked(&inputs.waiting).circumstances.watched.clone();
+        let watched = || inputs.waiting.lock().circumstances.watched.clone();
         for peer in [1, 2, 3] {
             inputs.set_has_watchers(NodeId(peer), true, &members);
         }

@@ -8,7 +8,7 @@ use std::iter::{empty, once};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Select, SendError, Sender, TrySendError, bounded};
@@ -17,6 +17,7 @@ use kuberaft_raft::internal::Input;
 use kuberaft_raft::{HaltReason, PeerStatus, RoleName};
 use kuberaft_replica::parts::turn::{ApplyJob, Dispatcher, End, Task};
 use kuberaft_types::{ClusterId, Instant, LogIndex, NodeId, StagedId};
+use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 use super::apply_thread::Applier;
@@ -214,6 +215,7 @@ impl<T> CoreSender<T> {
 pub(super) struct ApplyWay {
     pub(super) queue: SyncSender<ApplyJob<Callers>>,
     /// It ends with its thread, and so closes the queue of the checkpoint.
+    /// The standard library's mutex, whose poison keeps the core from applying to a state that a panic has left half changed.
     pub(super) applier: Weak<Mutex<Applier>>,
 }
 
@@ -399,7 +401,7 @@ impl CoreTurns {
         let admission = self.dispatcher.queued_writes();
         self.observer.queues([messages.len(), requests.len(), admission, log, apply, done.len()]);
         let peers = self.show_peers(now, &raft);
-        let mut status = self.status.write().unwrap_or_else(PoisonError::into_inner);
+        let mut status = self.status.write();
         let peers = peers.unwrap_or_else(|| Arc::clone(&status.peers));
         let (ids, applied) = ((status.cluster_id, status.node_id), self.dispatcher.core().applied());
         let urgent = |status: &ReplicaStatus| {

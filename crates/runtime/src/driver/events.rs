@@ -4,11 +4,12 @@
 //! not hold anybody up: they are told how many events they missed.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kuberaft_raft::Observation;
 use kuberaft_raft::internal::Succession;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::sync::{broadcast, watch};
 
@@ -121,7 +122,7 @@ impl Events {
     }
 
     fn kept(&self) -> MutexGuard<'_, VecDeque<Arc<Observed>>> {
-        self.0.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.kept.lock()
     }
 }
 

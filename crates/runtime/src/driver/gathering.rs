@@ -9,11 +9,12 @@
 //! never end, and a light tenant's write would wait here, where it cannot overtake.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use crossbeam_channel::TrySendError;
 use kuberaft_platform::metrics::{IntCounter, Metered, Metrics, MutexMeter};
 use kuberaft_raft::{Refusal, RefusalReason};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::core_thread::CoreSender;
 use super::doorbell::Doorbell;
@@ -94,7 +95,7 @@ impl Gathering {
     }
 
     fn waiting(&self) -> Metered<'_, MutexGuard<'_, Vec<Request<Callers>>>> {
-        self.meter.hold(self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
+        self.meter.hold(self.waiting.lock())
     }
 
     fn send_waiting(&self) {

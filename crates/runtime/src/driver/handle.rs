@@ -2,7 +2,7 @@
 
 mod calls;
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Sender, TrySendError};
@@ -21,6 +21,7 @@ pub use kuberaft_replica::parts::snapshot::file::Save;
 pub use kuberaft_replica::parts::turn::WriteSource;
 pub use kuberaft_replica::parts::{LogPage, StoreGuard, StoreSummary};
 use kuberaft_types::{ClusterId, FeatureLevel, Instant, LogIndex, NodeId, Revision, Term};
+use parking_lot::RwLock;
 use tokio::sync::{oneshot, watch};
 
 use super::clock;
@@ -272,7 +273,7 @@ impl Handle {
     /// The cluster's feature level, as of the latest turn.
     #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
-        self.status.read().unwrap_or_else(PoisonError::into_inner).configuration.feature_level
+        self.status.read().configuration.feature_level
     }
 
     /// Waits until no snapshot loads. It never returns if the replica stops during a load.
@@ -300,21 +301,21 @@ impl Handle {
     /// Whether this node leads in `term`, as of the latest turn.
     #[must_use]
     pub fn leads(&self, term: Term) -> bool {
-        let status = self.status.read().unwrap_or_else(PoisonError::into_inner);
+        let status = self.status.read();
         status.role == RoleName::Leader && status.term == term
     }
 
     /// Cluster, node and term, as of the latest turn. Cheaper than [`Handle::status`].
     #[must_use]
     pub fn identity(&self) -> (ClusterId, NodeId, Term) {
-        let status = self.status.read().unwrap_or_else(PoisonError::into_inner);
+        let status = self.status.read();
         (status.cluster_id, status.node_id, status.term)
     }
 
     /// The state of the replica as of its latest turn.
     #[must_use]
     pub fn status(&self) -> ReplicaStatus {
-        self.status.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.status.read().clone()
     }
 
     /// What this replica observes, from behind the event of number `after` on; see [`Events::follow`].

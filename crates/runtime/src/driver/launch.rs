@@ -1,7 +1,7 @@
 //! Gives the parts of a replica their threads, and connects them with queues.
 
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex, RwLock};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use kuberaft_core::health::Stage;
@@ -12,6 +12,7 @@ use kuberaft_replica::parts::{Apply, ReplicaLog, ReplicaParts, SharedStore, Star
 use kuberaft_replica::storage::files::{Files, OsFiles};
 use kuberaft_replica::storage::state::{CheckpointStore, SledStore};
 use kuberaft_types::{ClusterId, NodeId};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::apply_thread::{self, Applier, ApplyOutlets};
@@ -20,7 +21,7 @@ use super::core_thread::{self, ApplyWay, CoreQueues, CoreSender, CoreTurns, Shar
 use super::handle::ReplicaFeeds;
 use super::log_thread::LogOutlets;
 use super::observe::Observer;
-use super::repair_thread::{Caretaker, locked};
+use super::repair_thread::Caretaker;
 use super::shutdown::Threads;
 use super::snapshots::{self, SnapshotInbox, SnapshotPort};
 use super::space_thread::{Claimants, FreeSpaceWatch};
@@ -177,7 +178,7 @@ fn start_apply(
     stop: &Receiver<()>,
 ) -> std::io::Result<ApplyWay> {
     let ((queue, jobs), applier, stop) =
-        (sync_channel(credits.apply + 1), Arc::new(Mutex::new(applier)), stop.clone());
+        (sync_channel(credits.apply + 1), Arc::new(std::sync::Mutex::new(applier)), stop.clone());
     let way = ApplyWay { queue, applier: Arc::downgrade(&applier) };
     threads.spawn("apply", move |beat| apply_thread::run(&applier, &jobs, &done, &stop, beat))?;
     Ok(way)
@@ -207,10 +208,10 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let status = core_thread::status(ids, core.applied(), core.raft().status(begin), Arc::default(), begin);
     let status = Arc::new(RwLock::new(status));
     let mut threads = Threads::default();
-    let feeds = new_feeds(&*locked(&state), &apply);
+    let feeds = new_feeds(&*state.lock(), &apply);
     let (events, samples) = (feeds.events.clone(), feeds.samples.clone());
     let (stamps, links) = (feeds.stamps.clone(), Arc::clone(&feeds.links));
-    locked(&links.ration).archived = log.hold().archived;
+    links.ration.lock().archived = log.hold().archived;
     let snapshots = Arc::new(SnapshotInbox {
         receiving: Mutex::new(receiving),
         state: Arc::clone(&state),

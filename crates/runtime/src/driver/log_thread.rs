@@ -1,9 +1,9 @@
 //! The log's thread: group commit. Everything that waits is written and flushed at once.
 
 use std::iter::once;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use crossbeam_channel::Sender;
@@ -14,13 +14,14 @@ use kuberaft_raft::Event;
 use kuberaft_replica::parts::{DiskVerdict, LogOutput, ReplicaLog};
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::state::CheckpointStore;
+use parking_lot::Mutex;
 
 use super::Send;
 use super::checkpoint::SizeGauge;
 use super::core_inputs::CoreInputs;
 use super::core_thread::CoreSender;
 use super::messages::{Completion, LogJob, LogRead, SegmentJob};
-use super::repair_thread::{Caretaker, ROUND_INTERVAL, locked};
+use super::repair_thread::{Caretaker, ROUND_INTERVAL};
 use super::shutdown::ReplicaFailure;
 use crate::supervision::Beat;
 
@@ -52,8 +53,8 @@ pub(super) struct LogLimits {
 
 impl LogLimits {
     fn pass_to<F: Files, S: CheckpointStore>(&self, log: &mut ReplicaLog<F, S>) {
-        log.hold().archived = locked(&self.ration).archived;
-        if let Some(verdict) = &*locked(&self.disk) {
+        log.hold().archived = self.ration.lock().archived;
+        if let Some(verdict) = &*self.disk.lock() {
             log.heed_disk(verdict);
         }
     }

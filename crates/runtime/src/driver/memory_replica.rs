@@ -4,8 +4,8 @@
 pub(super) mod cluster;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use kuberaft_raft::Snapshot;
 use kuberaft_replica::parts::SharedStore;
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_types::{ClusterId, LogIndex, LogTime, NodeId, Revision, Session, Term};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::core_thread::SharedCore;
@@ -112,16 +113,16 @@ impl MemoryReplica {
     }
 
     pub fn refuse(&self, refusal: Option<Refusal>) {
-        *self.refusal.lock().unwrap() = refusal;
+        *self.refusal.lock() = refusal;
     }
 
     /// Lets no proposal pass until [`Self::open_gate`].
     pub fn close_gate(&self) {
-        *self.gate.lock().unwrap() = Some(Vec::new());
+        *self.gate.lock() = Some(Vec::new());
     }
 
     pub fn open_gate(&self) {
-        let held = self.gate.lock().unwrap().take();
+        let held = self.gate.lock().take();
         held.into_iter().flatten().for_each(|held| self.apply(held));
     }
 
@@ -142,23 +143,23 @@ impl MemoryReplica {
     }
 
     fn take(&self, request: Request<Callers>) {
-        let refusal = *self.refusal.lock().unwrap();
+        let refusal = *self.refusal.lock();
         // Callers may have gone.
         match request {
             Request::Write { command, timeout, reply } => {
-                *self.timeout.lock().unwrap() = timeout;
+                *self.timeout.lock() = timeout;
                 self.proposals.fetch_add(1, Ordering::SeqCst);
                 if let Some(refusal) = refusal {
                     return reply.respond(Err(refusal));
                 }
-                if let Some(held) = &mut *self.gate.lock().unwrap() {
+                if let Some(held) = &mut *self.gate.lock() {
                     held.push((command, reply));
                     return self.waits.notify_one();
                 }
                 self.apply((command, reply));
             }
             Request::Read { timeout, reply } => {
-                *self.timeout.lock().unwrap() = timeout;
+                *self.timeout.lock() = timeout;
                 self.barriers.fetch_add(1, Ordering::SeqCst);
                 let _ = reply.send(refusal.map_or(Ok(()), Err));
             }

@@ -1,6 +1,6 @@
 //! The thread that sees repairs through: it retries values, notices lost files, and has damaged ones written anew.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
@@ -12,6 +12,7 @@ use kuberaft_replica::parts::{ReplicaLog, SharedStore};
 use kuberaft_replica::storage::files::Files;
 use kuberaft_replica::storage::state::{CheckpointStore, SledStore, with_sled};
 use kuberaft_replica::storage::{SegmentCheck, StorageError};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::clock;
@@ -56,10 +57,6 @@ pub(super) struct Caretaker<F, S> {
     pub(super) log_failures: Mutex<Vec<StorageError>>,
 }
 
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
     /// Returns false if the replica stops first.
     pub(super) fn waits(&self, time: Duration) -> bool {
@@ -81,20 +78,20 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
         let ReplicaFailure::Storage(error) = failure else { return };
         let Some(fault) = error.disk_fault().filter(|_| self.cache.repairs.is_enabled()) else { return };
         tracing::error!("checkpoints have stopped: {error}");
-        locked(&self.damage).failed_state = Some(fault);
+        self.damage.lock().failed_state = Some(fault);
         self.attention.notify_one();
         let _ = timer.time(|| self.stop.recv(), |_| false);
     }
 
     /// The log's share of a round, on its own thread.
     pub(super) fn tend_log(&self, log: &mut ReplicaLog<F, S>, core: &CoreInputs) -> Result<(), StorageError> {
-        for failure in std::mem::take(&mut *locked(&self.log_failures)) {
+        for failure in std::mem::take(&mut *self.log_failures.lock()) {
             log.note_failure(&failure);
         }
         let condition = log.tend()?;
-        *locked(&self.segments) = log.wal().segment_checks().into();
+        *self.segments.lock() = log.wal().segment_checks().into();
         self.metrics.storage_damaged_segments.set(i64::try_from(condition.damaged).unwrap_or(i64::MAX));
-        locked(&self.damage).in_log = condition.damaged > 0;
+        self.damage.lock().in_log = condition.damaged > 0;
         if condition.damaged + condition.dropped > 0 {
             core.set_damaged_through(condition.damaged_through);
         }
@@ -109,7 +106,7 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
         // Under the state's lock, so that an older result cannot overwrite a newer one.
         let publish = |sled: &mut SledStore| {
             let damage = sled.damage();
-            let mut found = locked(&self.damage);
+            let mut found = self.damage.lock();
             (found.in_sled, found.value_files) = damage;
             found.stand_in = sled.stand_in_number();
             damage
@@ -145,10 +142,10 @@ impl<F: Files, S: CheckpointStore> Caretaker<F, S> {
 
     /// An open file takes writes after it has lost its name, so nothing else would notice before the next scrub.
     fn check_presence(&self) {
-        let segments = Arc::clone(&locked(&self.segments));
+        let segments = Arc::clone(&self.segments.lock());
         let lost = segments.iter().filter_map(|segment| segment.run(None).err());
         let lost: Vec<_> = lost.filter(|error| matches!(error, StorageError::Damaged(_))).collect();
-        locked(&self.log_failures).extend(lost);
+        self.log_failures.lock().extend(lost);
         with_sled(&self.state, SledStore::check_presence);
         for file in with_sled(&self.state, |sled| sled.value_checks()).unwrap_or_default() {
             // Errors of the disk are left to reads and to the scrub.

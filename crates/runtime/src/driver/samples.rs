@@ -4,12 +4,13 @@
 //! about 50 messages a second: each sample says how many were left out before it. Heartbeats have a share of their own, so that
 //! entries are seen between them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use kuberaft_core::consensus::message_size;
 use kuberaft_raft::{Message, MessageSummary, Signal};
 use kuberaft_types::{Instant, NodeId};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::broadcast;
 
@@ -132,7 +133,7 @@ impl Samples {
     }
 
     fn take(&self, now: Instant, always: bool, to: NodeId, summary: MessageSummary, entries: usize) {
-        let mut paces = self.0.paces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paces = self.0.paces.lock();
         let is_due = match summary.message {
             _ if always => true,
             "Heartbeat" | "HeartbeatReply" => paces.heartbeats.allows(now, 0),

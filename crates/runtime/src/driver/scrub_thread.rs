@@ -13,7 +13,7 @@ use kuberaft_replica::storage::state::{CheckpointStore, SledPart, scrub_sled, wi
 use kuberaft_replica::storage::wal::Pacer;
 use kuberaft_types::LogIndex;
 
-use super::repair_thread::{Caretaker, ROUND_INTERVAL, locked};
+use super::repair_thread::{Caretaker, ROUND_INTERVAL};
 use super::shutdown::ReplicaFailure;
 use super::{unix_ms, value_cache};
 use crate::time_slice;
@@ -123,7 +123,7 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
         }
         if !std::mem::take(&mut self.has_failed) {
             self.failing_since = None;
-            locked(&self.care.damage).failed_disk = None;
+            self.care.damage.lock().failed_disk = None;
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
                     && self.failing_since.get_or_insert(since).elapsed() >= GIVE_UP_DISK_AFTER
                     && is_again
                 {
-                    locked(&self.care.damage).failed_disk =
+                    self.care.damage.lock().failed_disk =
                         Some(ValueError::new(&path, ValueFault::Disk, cause.to_string()));
                 }
                 return Some(StorageError::damaged(&path, format!("it cannot be read: {cause}")));
@@ -183,27 +183,26 @@ impl<F: Files, S: CheckpointStore> Scrubber<'_, F, S> {
 
     fn scrub_log(&mut self, from: u64) -> Result<(), StorageError> {
         let care = self.care;
-        let segments = Arc::clone(&locked(&care.segments));
+        let segments = Arc::clone(&care.segments.lock());
         for segment in segments.iter().filter(|segment| segment.sequence >= from) {
             if !self.reaches(segment.sequence) {
                 break;
             }
             let Some(damage) = self.check(|pace| segment.run(Some(pace))) else { continue };
             // A segment that has just been compacted looks the same.
-            let is_listed =
-                || locked(&care.segments).iter().any(|listed| listed.sequence == segment.sequence);
+            let is_listed = || care.segments.lock().iter().any(|listed| listed.sequence == segment.sequence);
             if !(is_listed() && care.waits(2 * ROUND_INTERVAL) && is_listed()) {
                 continue;
             }
             if ends_node(
                 care.cache.repairs.is_enabled(),
                 segment.through,
-                locked(&care.state).checkpoint().applied.index,
+                care.state.lock().checkpoint().applied.index,
             ) {
                 return Err(damage);
             }
             self.is_log_intact = false;
-            locked(&care.log_failures).push(damage);
+            care.log_failures.lock().push(damage);
         }
         Ok(())
     }

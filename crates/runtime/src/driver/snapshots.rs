@@ -1,6 +1,6 @@
 //! Snapshots that come in: taken by whichever thread the transport calls on, handed to the core when they are whole.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
@@ -11,12 +11,12 @@ use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::state::CheckpointStore;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::{NodeId, StagedId};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::ReplicaStatus;
 use super::clock::now;
 use super::messages::Completion;
-use super::repair_thread::locked;
 use super::shutdown::{ReplicaFailure, Reporter};
 use super::space_thread::FreeBytes;
 
@@ -65,9 +65,9 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
     /// Discards a snapshot whose sender has gone for good. To be called now and then.
     pub(super) fn expire(&self) {
         // Locked: something of it comes right now.
-        if let Ok(mut receiving) = self.receiving.try_lock() {
+        if let Some(mut receiving) = self.receiving.try_lock() {
             receiving.expire(now());
-            *locked(&self.intake) = receiving.intake();
+            *self.intake.lock() = receiving.intake();
         }
     }
 
@@ -76,10 +76,10 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
         &self,
         work: impl FnOnce(&mut Receiving<S::Staging>) -> Result<T, SnapshotRefused>,
     ) -> Result<T, SnapshotRefused> {
-        let mut receiving = locked(&self.receiving);
-        receiving.set_gate(locked(&self.ration).gate);
+        let mut receiving = self.receiving.lock();
+        receiving.set_gate(self.ration.lock().gate);
         let result = work(&mut receiving);
-        *locked(&self.intake) = receiving.intake();
+        *self.intake.lock() = receiving.intake();
         result.map_err(|refused| self.refused(refused))
     }
 
@@ -94,8 +94,7 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
         match refused {
             SnapshotRefused::Failed(error) => {
                 // Only what was staged is lost, so a member that repairs itself leaves the rest to its supervisor.
-                let repairs =
-                    locked(&self.state).value_cache().is_some_and(|cache| cache.repairs.is_enabled());
+                let repairs = self.state.lock().value_cache().is_some_and(|cache| cache.repairs.is_enabled());
                 if !(repairs && matches!(error, StorageError::Disk { .. })) {
                     self.failures.report(ReplicaFailure::Storage(error));
                 }
@@ -110,10 +109,10 @@ impl<S: CheckpointStore> SnapshotInbox<S> {
 
 impl<S: CheckpointStore> Receive for SnapshotInbox<S> {
     fn offer(&self, from: NodeId, header: Header) -> Result<Option<u64>, SnapshotRefused> {
-        let term = self.status.read().unwrap_or_else(PoisonError::into_inner).term;
+        let term = self.status.read().term;
         let free_bytes = self.free_bytes();
-        let stage = || self.state.lock().unwrap_or_else(PoisonError::into_inner).stage();
-        let replaced_bytes = Some(locked(&self.state))
+        let stage = || self.state.lock().stage();
+        let replaced_bytes = Some(self.state.lock())
             .filter(|state| !state.is_stand_in())
             .map(|state| state.size_bytes().unwrap_or(0));
         self.receive(|receiving| {
@@ -127,7 +126,7 @@ impl<S: CheckpointStore> Receive for SnapshotInbox<S> {
         let mut pauses = Backoff::LOCAL.within(GATE_PATIENCE);
         let received = loop {
             let taken = self.receive(|receiving| receiving.chunk(now(), free_bytes, from, id, chunk));
-            let is_gated = matches!(taken, Err(SnapshotRefused::NotNow(_))) && locked(&self.intake).is_whole;
+            let is_gated = matches!(taken, Err(SnapshotRefused::NotNow(_))) && self.intake.lock().is_whole;
             let Some(pause) = pauses.next().filter(|_| is_gated) else { break taken? };
             self.attention.notify_one();
             std::thread::sleep(pause);

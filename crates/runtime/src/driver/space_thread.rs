@@ -1,7 +1,7 @@
 //! The thread that watches free space.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
@@ -11,11 +11,11 @@ use kuberaft_raft::Event;
 use kuberaft_replica::parts::{DiskMeasurement, DiskPolicy, DiskVerdict};
 use kuberaft_replica::storage::StorageError;
 use kuberaft_replica::storage::space::{SpaceChange, Volume};
+use parking_lot::Mutex;
 
 use super::checkpoint::CheckpointReport;
 use super::core_inputs::CoreInputs;
 use super::messages::Completion;
-use super::repair_thread::locked;
 
 /// Time between two ticks of an idle replica.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -86,12 +86,12 @@ impl FreeSpaceWatch {
             segment_bytes: self.claimants.segment_bytes,
             rewrite_bytes: self.claimants.checkpoints.rewrite_bytes(),
             is_checkpoint_refused: self.claimants.checkpoints.lacks_room(),
-            recovery: locked(&self.claimants.ration).recovery,
+            recovery: self.claimants.ration.lock().recovery,
         });
         self.next_look = verdict.next_look;
         self.free_gauge.set(i64::try_from(free_bytes).unwrap_or(i64::MAX));
         self.held_gauge.set(i64::try_from(verdict.held_bytes).unwrap_or(i64::MAX));
-        *locked(&self.verdict) = Some(verdict);
+        *self.verdict.lock() = Some(verdict);
         self.core.set_room(verdict.room);
         match verdict.change? {
             SpaceChange::Low => tracing::warn!(
@@ -132,8 +132,7 @@ mod tests {
     fn the_core_is_told_of_changes_only() {
         let (done_in, done) = unbounded();
         let found = Mutex::new(VecDeque::from([Some(99), None, Some(124), Some(10), Some(125), Some(500)]));
-        let free_bytes =
-            Arc::new(move || found.lock().unwrap().pop_front().flatten().ok_or(StorageError::Poisoned));
+        let free_bytes = Arc::new(move || found.lock().pop_front().flatten().ok_or(StorageError::Poisoned));
         let metrics = Metrics::new();
         let mut watch = FreeSpaceWatch::new(100, free_bytes, Claimants::default(), Arc::default(), &metrics);
         let told: Vec<_> = (0..5).filter_map(|_| watch.look()).collect();

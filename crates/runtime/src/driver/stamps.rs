@@ -1,10 +1,11 @@
 //! The last applied state of each second of the wall clock, for the archive of the log.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kuberaft_replica::parts::archive::StateStamp;
 use kuberaft_types::LogIndex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Seconds with writes that are remembered. An archiver that is further behind gets no times for its entries.
 const STAMPS_MAX: usize = 20_000;
@@ -39,6 +40,6 @@ impl Stamps {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<StateStamp>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

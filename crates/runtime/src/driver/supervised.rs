@@ -1,7 +1,7 @@
 //! What a supervisor measures of a replica, and does to it.
 
 use std::ops::Index;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kuberaft_core::health::{Stage, StageTimer};
 use kuberaft_core::kv::{Repairs, verify_values};
@@ -9,13 +9,14 @@ use kuberaft_core::supervisor::{KnownDamage, Ration, ReplicaFacts, SnapshotIntak
 use kuberaft_raft::internal::{Advice, Succession};
 use kuberaft_replica::parts::expected_disk_bytes;
 use kuberaft_replica::storage::state::SledStagingArea;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::checkpoint::CheckpointReport;
 use super::core_inputs::CoreInputs;
 use super::log_thread::LogReport;
 use super::observe::CoreReport;
-use super::repair_thread::{FoundDamage, locked};
+use super::repair_thread::FoundDamage;
 use super::{Handle, ReplicaStatus, clock};
 use crate::time_slice::in_background;
 
@@ -98,7 +99,7 @@ impl<'a> SupervisedReplica<'a> {
     /// Returns what is not repaired yet.
     #[must_use]
     pub fn damage(self) -> KnownDamage {
-        let found = locked(&self.0.links().damage).clone();
+        let found = self.0.links().damage.lock().clone();
         KnownDamage {
             in_log: found.in_log,
             in_state: found.in_sled,
@@ -111,14 +112,14 @@ impl<'a> SupervisedReplica<'a> {
     #[must_use]
     pub fn take_storage_facts(self) -> StorageFacts {
         let (links, repairs) = (self.0.links(), self.repairs());
-        let found = locked(&links.damage).clone();
+        let found = links.damage.lock().clone();
         StorageFacts {
             stages: links.timers.0.each_ref().map(|timer| timer.take_sample()),
             repaired: repairs.map_or_default(Repairs::take_done),
             logged_bytes: links.log.logged_bytes(),
             first_entry: links.core.first_entry(),
             checkpointed: links.core.checkpointed(),
-            intake: locked(&links.intake).clone(),
+            intake: links.intake.lock().clone(),
             damage: self.damage(),
             hold: repairs.and_then(Repairs::hold),
             failed_disk: repairs.and_then(Repairs::failed_disk).or(found.failed_disk),
@@ -139,7 +140,7 @@ impl<'a> SupervisedReplica<'a> {
 
     /// Passes a ration on to the storage.
     pub fn ration(self, ration: Ration) {
-        *locked(&self.0.links().ration) = ration;
+        *self.0.links().ration.lock() = ration;
     }
 
     /// Returns the disk space with which another member could take this state, and go on accepting writes. It takes the store's lock.

@@ -1,7 +1,8 @@
 //! Watches the bytes of an incoming connection, so that a large message on a slow link does not look like silence.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Between two reports on one message. It is well below any usual election timeout.
 const REPORT_INTERVAL: Duration = Duration::from_millis(50);
@@ -53,7 +54,7 @@ impl Arrivals {
     }
 
     fn lock(&self) -> MutexGuard<'_, ArrivalState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,12 +1,13 @@
 //! What peers have said of themselves, and since when this node is connected to them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kuberaft_core::membership::MemberSilence;
 use kuberaft_core::supervisor::PeerLink;
 use kuberaft_types::{FeatureLevel, NodeId};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::gauges::LinkGauges;
@@ -53,13 +54,13 @@ impl PeerDirectory {
     /// What `id` said of itself last; none if it was not heard of since this process started.
     #[must_use]
     pub fn get(&self, id: NodeId) -> Option<PeerInfo> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        self.0.read().get(&id).cloned()
     }
 
     /// Where nodes called `name` say that their peers reach them.
     #[must_use]
     pub fn peer_addrs(&self, name: &str) -> Vec<String> {
-        let peers = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let peers = self.0.read();
         let named = peers.iter().filter(|(_, peer)| peer.name == name);
         named
             .flat_map(|(id, peer)| {
@@ -74,12 +75,12 @@ impl PeerDirectory {
     /// For how long the stream to `id` has been open, if it is.
     #[must_use]
     pub fn connected_for(&self, id: NodeId) -> Option<Duration> {
-        self.1.lock().unwrap_or_else(PoisonError::into_inner).get(&id).map(Instant::elapsed)
+        self.1.lock().get(&id).map(Instant::elapsed)
     }
 
     pub(super) fn set_connected(&self, id: NodeId, is_connected: bool) {
-        self.4.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
-        let mut since = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        self.4.lock().remove(&id);
+        let mut since = self.1.lock();
         if is_connected {
             since.insert(id, Instant::now())
         } else {
@@ -98,7 +99,7 @@ impl PeerDirectory {
     }
 
     pub(super) fn set_failure(&self, id: NodeId, failure: MemberSilence) {
-        let mut failures = self.4.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.4.lock();
         // Those of present members come back with their next attempt.
         if failures.len() >= NODES_MAX {
             failures.clear();
@@ -133,7 +134,7 @@ impl PeerDirectory {
         if longest.iter().any(|length| *length > TEXT_BYTES_MAX) {
             return;
         }
-        let mut peers = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.0.write();
         if peers.len() < NODES_MAX || peers.contains_key(&id) {
             let (name, client_addr) = (name.clone(), client_addr.clone());
             let (peer_addr, version) = (peer_addr.clone(), version.clone());
@@ -156,7 +157,7 @@ impl PeerDirectory {
             connected_for: self.connected_for(id),
             level: introduced.as_ref().map(|peer| peer.feature_level),
             has_other_version: introduced.is_some_and(|peer| peer.version != env!("CARGO_PKG_VERSION")),
-            silence: self.4.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned(),
+            silence: self.4.lock().get(&id).cloned(),
             traffic: self.gauges().traffic(id),
         }
     }

@@ -1,10 +1,11 @@
 //! The open streams to and from each peer, for the supervisor to measure.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use kuberaft_core::health::LinkTraffic;
 use kuberaft_types::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::arrivals::Arrivals;
 use super::tcp_socket::StreamSocket;
@@ -37,7 +38,7 @@ impl LinkGauges {
     }
 
     fn of_open_streams(&self) -> MutexGuard<'_, BTreeMap<NodeId, LinkGauge>> {
-        let mut gauges = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gauges = self.0.lock();
         gauges.retain(|_, gauge| gauge.outgoing.strong_count() + gauge.incoming.strong_count() > 0);
         gauges
     }

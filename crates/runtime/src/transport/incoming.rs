@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use futures_util::StreamExt;
 use kuberaft_client::tls::{PeerCertificate, Wire};
 use kuberaft_platform::tls::{ConnectionSlot, Idle, PeerTls, Slots};
 use kuberaft_types::internal::Backoff;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
@@ -71,7 +72,7 @@ impl Unproven {
     /// be closed has come.
     fn enter(&self, connection: PeerConnection) -> oneshot::Receiver<()> {
         let (keep, evicted) = oneshot::channel();
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         entries.retain(|(connection, keep)| !keep.is_closed() && !connection.is_proven());
         while entries.len() >= UNPROVEN_MAX {
             // Its receiver completes as the sender is dropped.

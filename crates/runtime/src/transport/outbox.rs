@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use kuberaft_core::wall_time::proposed_bytes;
 use kuberaft_platform::metrics::{IntCounter, IntGauge};
 use kuberaft_raft::{Message, Payload, Signal};
 use kuberaft_types::ProposalId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio_stream::Stream;
 
 use super::convert::{self, ENTRY_BYTES_MAX, GRPC_BYTES_MAX, ITEMS_MAX};
@@ -75,7 +76,7 @@ impl Outbox {
 
     fn lock(&self) -> MutexGuard<'_, OutboxQueue> {
         // No code panics while it holds the lock; were it to, the queue would still be consistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Puts a message at the end. Never blocks for longer than another push or a frame takes.

@@ -1,8 +1,8 @@
 //! The outgoing streams to all peers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use kuberaft_core::bulletin::Bulletin;
@@ -11,6 +11,7 @@ use kuberaft_platform::metrics::{IntCounter, Metrics};
 use kuberaft_raft::Message;
 use kuberaft_replica::parts::snapshot::Cut;
 use kuberaft_types::{ClusterId, NodeId, ProposalId};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
@@ -111,7 +112,7 @@ impl Peers {
     /// # Errors
     /// The message was dropped: the caller raises `Event::SendDropped`.
     pub fn send(&self, to: NodeId, message: Message) -> Result<(), SendError> {
-        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.read();
         links.get(&to).ok_or(SendError::UnknownPeer)?.outbox.push(message)
     }
 
@@ -120,7 +121,7 @@ impl Peers {
     pub fn send_snapshot(&self, cut: Cut) {
         let context = &self.0.context;
         let report = SendGuard::new(&cut, Arc::clone(&context.on_snapshot_end));
-        let mut links = self.0.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.0.links.write();
         let Some(link) = links.get_mut(&cut.to) else {
             // The report says so, and must not be made while the lock is held.
             drop(links);
@@ -145,13 +146,13 @@ impl Peers {
     /// again. Callable from any thread.
     pub fn set_peers(&self, members: &BTreeMap<NodeId, String>) {
         {
-            let mut names = self.0.names.write().unwrap_or_else(PoisonError::into_inner);
+            let mut names = self.0.names.write();
             if names.len() > NAMES_MAX {
                 names.clear();
             }
             names.extend(members.iter().map(|(id, name)| (*id, name.clone())));
         }
-        let mut links = self.0.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.0.links.write();
         let mut gone = Vec::new();
         links.retain(|id, link| {
             let keep = match members.get(id) {
@@ -183,7 +184,7 @@ impl Peers {
         self.0.runtime.spawn(async move {
             tokio::time::sleep(pause).await;
             let Some(inner) = inner.upgrade() else { return };
-            let mut links = inner.links.write().unwrap_or_else(PoisonError::into_inner);
+            let mut links = inner.links.write();
             if links.get(&id).is_some_and(|link| !link.member)
                 && let Some(link) = links.remove(&id)
             {
@@ -196,29 +197,29 @@ impl Peers {
     /// Whether the latest [`Peers::set_peers`] named `id`.
     #[must_use]
     pub fn is_member(&self, id: NodeId) -> bool {
-        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.read();
         links.get(&id).is_some_and(|link| link.member)
     }
 
     /// The name of `id` in a configuration that was in force since the start.
     pub(super) fn configured_name(&self, id: NodeId) -> Option<String> {
-        self.0.names.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        self.0.names.read().get(&id).cloned()
     }
 
     pub(super) fn member_ids(&self) -> Vec<NodeId> {
-        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.read();
         links.iter().filter(|(_, link)| link.member).map(|(id, _)| *id).collect()
     }
 
     /// The name of every member.
     pub(super) fn member_names(&self) -> Vec<String> {
-        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.read();
         links.values().filter(|link| link.member).map(|link| link.name.clone()).collect()
     }
 
     /// The name that the address of `id` is looked up by.
     pub(super) fn name(&self, id: NodeId) -> Option<String> {
-        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.read();
         links.get(&id).map(|link| link.name.clone())
     }
 
@@ -229,7 +230,7 @@ impl Peers {
     /// A stream from `id`, which calls itself `name`, has been accepted. It is connected to until the returned
     /// guard is dropped, also if it is no member.
     pub(super) fn contact(&self, id: NodeId, name: &str) -> Contact {
-        let mut links = self.0.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.0.links.write();
         let label = label(&links, name);
         let link = links.entry(id).or_insert_with(|| self.0.link(id, name, label));
         link.seen.notify_one();
@@ -245,21 +246,21 @@ impl Peers {
 
     /// Returns whether a node has opened a new stream while its earlier one may still deliver messages.
     pub(super) fn has_stale_stream(&self) -> bool {
-        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.read();
         links.values().map(|link| Arc::strong_count(&link.streams) - 1).any(|streams| streams > 1)
     }
 
     /// Sends a bulletin to all peers.
     pub fn post_bulletin(&self, bulletin: &Bytes) {
-        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.links.read();
         links.values().for_each(|link| link.outbox.post(bulletin.clone()));
     }
 
     /// Returns the latest bulletin of each peer, and the time of its arrival.
     #[must_use]
     pub fn heard_bulletins(&self) -> BTreeMap<NodeId, (kuberaft_types::Instant, Arc<Bulletin>)> {
-        let links = self.0.links.read().unwrap_or_else(PoisonError::into_inner);
-        let heard = |link: &PeerLink| link.heard.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let links = self.0.links.read();
+        let heard = |link: &PeerLink| link.heard.lock().clone();
         links.iter().filter_map(|(id, link)| Some((*id, heard(link)?))).collect()
     }
 }
@@ -330,7 +331,7 @@ impl PeerLink {
 
 impl Drop for PeerLinks {
     fn drop(&mut self) {
-        for link in self.links.get_mut().unwrap_or_else(PoisonError::into_inner).values() {
+        for link in self.links.get_mut().values() {
             link.end();
         }
     }
@@ -352,7 +353,7 @@ pub(super) struct Contact {
 impl Contact {
     pub(super) fn set_bulletin(&self, bulletin: Option<&[u8]>) {
         let heard = bulletin.and_then(|bytes| Some((driver::now(), Arc::new(Bulletin::decode(bytes)?))));
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = heard;
+        *self.heard.lock() = heard;
         self.peers.0.context.directory.note_change();
     }
 
@@ -402,7 +403,7 @@ impl Drop for Contact {
     fn drop(&mut self) {
         self.set_bulletin(None);
         drop(self.link_gone.take());
-        let mut links = self.peers.0.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.peers.0.links.write();
         let idle = |link: &PeerLink| !link.member && link.contacts.is_closed();
         if links.get(&self.id).is_some_and(idle)
             && let Some(link) = links.remove(&self.id)

@@ -1,12 +1,13 @@
 //! What a damaged member asks of the others: values while it runs, and advice while it cannot.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_core::kv::{PeerCopy, ValueName, ValuePeers};
 use kuberaft_core::supervisor::Soundness;
 use kuberaft_types::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -41,7 +42,7 @@ struct ValueLink {
 
 impl ValueFetcher {
     fn links(&self) -> MutexGuard<'_, BTreeMap<NodeId, ValueLink>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.links.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 //! that neither names is asked about at the members' known addresses (see [`membership::on_sender`]).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_core::membership;
@@ -10,6 +10,7 @@ use kuberaft_core::membership::{ContactRefused, Permission, SenderStep, Standing
 use kuberaft_platform::tls::Proof;
 use kuberaft_raft::{Message, Signal};
 use kuberaft_types::{ClusterId, NodeId};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tonic::{Status, Streaming};
 
@@ -51,11 +52,11 @@ impl Default for Vouched {
 
 impl Vouched {
     fn name(&self, id: NodeId) -> Option<String> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        self.names.lock().get(&id).cloned()
     }
 
     fn remember(&self, id: NodeId, name: &str) {
-        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock();
         if names.len() >= VOUCHED_MAX {
             names.clear();
         }

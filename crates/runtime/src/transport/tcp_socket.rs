@@ -4,10 +4,10 @@
 #![allow(unsafe_code)]
 
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use kuberaft_core::health::TcpSample;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
 // The places of fields in Linux's `struct tcp_info`, in words of four bytes. libc's definition depends on the C library, and may
@@ -38,12 +38,12 @@ impl StreamSocket {
                 length_of(&is_on),
             )
         };
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = tcp.as_fd().try_clone_to_owned().ok();
+        *self.0.lock() = tcp.as_fd().try_clone_to_owned().ok();
     }
 
     /// Returns `None` without a TCP connection. A field that the kernel lacks is 0.
     pub(super) fn sample(&self) -> Option<TcpSample> {
-        let socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let socket = self.0.lock();
         let fd = socket.as_ref()?.as_raw_fd();
         let mut info = [0_u32; NOTSENT_BYTES + 1];
         let mut length = length_of(&info);

@@ -1,11 +1,12 @@
 //! Carries [`Testimony`] between nodes, in both directions of a `Hello`, and remembers what each peer has promised.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 use kuberaft_core::membership::Testimony;
 use kuberaft_raft::internal::Promised;
 use kuberaft_types::{ClusterId, NodeId};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::broadcast;
 
 use super::dial::{self, Resolver};
@@ -40,7 +41,7 @@ impl Default for WitnessState {
 impl WitnessState {
     /// Wraps the sink of one stream, so that the promises in its messages are remembered.
     pub(super) fn recording(&self, from: NodeId, sink: MessageSink) -> MessageSink {
-        let mut all = self.promised.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.promised.lock();
         if all.len() >= PEERS_MAX {
             // Only those with an open stream stay.
             all.retain(|_, promised| Arc::strong_count(promised) > 1);
@@ -48,7 +49,7 @@ impl WitnessState {
         let most = Arc::clone(all.entry(from).or_default());
         Arc::new(move |from, message| {
             if let Some(promised) = Promised::by(&message) {
-                let mut most = most.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut most = most.lock();
                 *most = promised.max(*most);
             }
             sink(from, message)
@@ -56,7 +57,7 @@ impl WitnessState {
     }
 
     fn own(&self) -> Option<Testimony> {
-        let testify = self.testify.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let testify = self.testify.read().clone();
         testify.map(|testify| testify())
     }
 
@@ -68,10 +69,8 @@ impl WitnessState {
             let _ = self.calls.send(caller);
             return bytes::Bytes::new();
         };
-        if let Some(promised) =
-            self.promised.lock().unwrap_or_else(PoisonError::into_inner).get(&caller.node_id)
-        {
-            own.promised = *promised.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(promised) = self.promised.lock().get(&caller.node_id) {
+            own.promised = *promised.lock();
         }
         // Nobody listens before the replica runs.
         let _ = self.calls.send(caller);
@@ -92,7 +91,7 @@ impl Witness {
 
     /// Sets where this node's testimony comes from.
     pub fn testify(&self, testify: Testify) {
-        *self.0.0.witness.testify.write().unwrap_or_else(PoisonError::into_inner) = Some(testify);
+        *self.0.0.witness.testify.write() = Some(testify);
     }
 
     /// Returns this node's testimony as of now, once it has one.

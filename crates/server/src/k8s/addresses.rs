@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use futures_util::StreamExt;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::ResourceExt;
 use kube::api::ListParams;
 use kube::runtime::{WatchStreamExt, watcher};
+use parking_lot::RwLock;
 
 use super::{Kube, KubeError, PodSettings, WATCH_SECONDS, answer};
 
@@ -33,7 +34,7 @@ impl PodAddresses {
     /// Where peers may reach the pod of this name, `host:port`, the best first.
     #[must_use]
     pub fn peer(&self, pod: &str) -> Vec<String> {
-        let slices = self.slices.read().unwrap_or_else(PoisonError::into_inner);
+        let slices = self.slices.read();
         let mut known: Vec<String> = Vec::new();
         // While slices are reshuffled, or a pod was deleted by force, a pod is in more than one place.
         for ip in slices.values().filter_map(|pods| pods.get(pod)).flatten() {
@@ -49,19 +50,13 @@ impl PodAddresses {
     /// Whether an `EndpointSlice` says that the pod of this name is at `ip`.
     #[must_use]
     pub fn has(&self, pod: &str, ip: IpAddr) -> bool {
-        let slices = self.slices.read().unwrap_or_else(PoisonError::into_inner);
+        let slices = self.slices.read();
         slices.values().filter_map(|pods| pods.get(pod)).flatten().any(|known| known.to_canonical() == ip)
     }
 
     /// Returns the names of the pods that have an address.
     pub(crate) fn names(&self) -> BTreeSet<String> {
-        self.slices
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .values()
-            .flat_map(BTreeMap::keys)
-            .cloned()
-            .collect()
+        self.slices.read().values().flat_map(BTreeMap::keys).cloned().collect()
     }
 
     /// The address that DNS knows the pod by, `host:port`.
@@ -117,7 +112,7 @@ impl PodAddresses {
     }
 
     fn change(&self, change: impl FnOnce(&mut Slices)) {
-        change(&mut self.slices.write().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.slices.write());
     }
 }
 

@@ -4,9 +4,9 @@
 //! sources outlast the token: DNS, and a watch that was opened before.
 
 use std::net::{IpAddr, UdpSocket};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout};
 
@@ -21,14 +21,11 @@ pub(super) struct UninstallSign(Mutex<Option<Instant>>);
 
 impl UninstallSign {
     pub(super) fn note(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.0.lock() = Some(Instant::now());
     }
 
     pub(super) fn is_recent(&self) -> bool {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .is_some_and(|at| at.elapsed() < SIGNAL_DELAY_MAX)
+        self.0.lock().is_some_and(|at| at.elapsed() < SIGNAL_DELAY_MAX)
     }
 }
 

@@ -2,13 +2,14 @@
 //! say of themselves. In Kubernetes a member's name is its pod's, and the pods' addresses alone count.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use kuberaft_core::membership::{InitialCluster, InitialMember};
 use kuberaft_raft::{Configuration, Member};
 use kuberaft_runtime::dialled;
 use kuberaft_runtime::transport::{PeerDirectory, Resolver};
 use kuberaft_types::{Name, NodeId};
+use parking_lot::RwLock;
 
 use super::ServerError;
 use crate::config::NodeSettings;
@@ -51,7 +52,7 @@ impl PeerAddresses {
             None => member.peer_addr.clone(),
         };
         let told = members.filter_map(|member| Some((member.name.clone(), address(member)?)));
-        *self.0.configured.write().unwrap_or_else(PoisonError::into_inner) = told.collect();
+        *self.0.configured.write() = told.collect();
     }
 
     /// To be asked before each dial.
@@ -74,7 +75,7 @@ impl PeerAddresses {
 
     /// The members of this list, and those that the configuration has besides.
     pub(super) fn everyone(&self, listed: &InitialCluster) -> InitialCluster {
-        listed.and(&self.0.configured.read().unwrap_or_else(PoisonError::into_inner))
+        listed.and(&self.0.configured.read())
     }
 }
 
@@ -95,7 +96,7 @@ impl AddressSources {
         if let Some(pods) = &self.pods {
             return pods.peer(name);
         }
-        let configured = self.configured.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned();
+        let configured = self.configured.read().get(name).cloned();
         let listed = self.listed.address(name).map(str::to_owned);
         let mut known: Vec<String> = configured.into_iter().collect();
         for address in listed.into_iter().chain(dialled_at(&self.listed_urls, name)) {

@@ -1,11 +1,12 @@
 //! Remembers in the data directory how this node came into its cluster.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kuberaft_core::membership::{BootstrapRecord, Formed, Intent, Standing, founding_record};
 use kuberaft_replica::storage::{BootstrapIntent, DataDir};
 use kuberaft_runtime::transport::{BootstrapStore, StoreError};
 use kuberaft_types::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The data directory until its log is opened. Clones share it.
 #[derive(Clone)]
@@ -22,7 +23,7 @@ impl BootstrapRecords {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<DataDir>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,13 +3,14 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_replica::storage::{Ballast, DataDir, StorageError, kept_aside, mark_as_member, space};
 use kuberaft_runtime::driver::FreeBytes;
 use kuberaft_types::internal::Backoff;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -124,7 +125,7 @@ pub(super) fn free_bytes(config: &NodeSettings) -> FreeBytes {
             return Ok(free.min(short));
         }
         // Several threads look; one at a time puts it back.
-        let mut is_refused = is_refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut is_refused = is_refused.lock();
         if *is_refused {
             return Ok(free);
         }

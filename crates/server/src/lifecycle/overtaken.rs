@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -23,6 +23,7 @@ use kuberaft_replica::storage::{AuditRecord, Cause, Lock, StorageError};
 use kuberaft_runtime::driver::{Handle, ReplicaFailure, replica_facts};
 use kuberaft_runtime::transport::{Resolver, Silence, Witness, who_answers};
 use kuberaft_types::{ClusterId, LogIndex};
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -150,7 +151,7 @@ impl Joining {
                 .filter(|answer| !is_bystander(&own, name, answer))?;
             let leader = answer.log.as_ref().map(|log| log.leader);
             let leads = answer.cluster_id == cluster_id && leader == Some(Some(answer.node_id));
-            answers.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), answer);
+            answers.lock().insert(name.clone(), answer);
             if leader.is_some() {
                 return Some(leads);
             }
@@ -164,7 +165,7 @@ impl Joining {
             }
         }
         drop(asked);
-        let answers = answers.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let answers = answers.into_inner();
         let caution = on_start(&own, &answers.into_values().collect::<Vec<_>>())?;
         // A sole voter serves at once, and may know nobody to ask. If its cluster has grown, the members are calling.
         if let Some(until) = self.inquiry.listens_until.filter(|_| is_alone && self.kubernetes.is_none())

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use kuberaft_core::kv::follow::{FOLLOW_LEVEL, FollowChange, FollowPhase, SourceL
 use kuberaft_core::kv::{Action, Keys, RangeRequest, Store, Submission, SubmitResult, View, Work};
 use kuberaft_types::internal::Random;
 use kuberaft_types::{ClusterId, Instant, LogIndex, LogTime, Revision};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::invariants::Broken;
 use crate::run::RunPlan;
@@ -87,7 +88,7 @@ impl SharedWorld {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, World> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn now(&self) -> Duration {

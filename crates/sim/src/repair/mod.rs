@@ -7,7 +7,7 @@ mod treatment;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use kuberaft_core::health::RepairKind;
 use kuberaft_core::kv::{Row, ValueCache, ValuePeers, scrub_rows};
@@ -77,7 +77,7 @@ impl NodeRepairs {
 impl Cluster {
     pub(super) fn start_repairs(&mut self, node: usize) {
         let process = self.process(node);
-        let cache = process.state.lock().unwrap_or_else(PoisonError::into_inner).value_cache();
+        let cache = process.state.lock().value_cache();
         let Some(cache) = cache.filter(|cache| cache.repairs.is_enabled()) else { return };
         let store = process.store.clone();
         let peers = self.repairs.ports.open(node, self.machines.len(), store);
@@ -110,7 +110,7 @@ impl Cluster {
             let _ = scrub_rows(&view.rows_by_revision());
         }
         repairs.cache.repairs.tend(local, || Some(view));
-        repairs.has_damaged_files = state.lock().unwrap_or_else(PoisonError::into_inner).check_files(scrubs);
+        repairs.has_damaged_files = state.lock().check_files(scrubs);
         repairs.cache.repairs.count(RepairKind::Log, repairs.log.dropped);
         if self.machines[node].state.free_bytes().is_some() {
             // A full disk has no entries that would bring the next checkpoint.
@@ -123,7 +123,7 @@ impl Cluster {
 
     /// Checks that entries which a node drops without having a state stay on the disks of a majority.
     pub(super) fn check_dropped_entries(&mut self, node: usize, through: LogIndex) {
-        if !self.process(node).state.lock().unwrap_or_else(PoisonError::into_inner).is_stand_in() {
+        if !self.process(node).state.lock().is_stand_in() {
             return;
         }
         self.repairs.count("log dropped", 1);

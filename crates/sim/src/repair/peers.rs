@@ -1,11 +1,12 @@
 //! The other nodes as a source of values. A fetch takes no simulated time, because production blocks on it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kuberaft_core::kv::{PeerCopy, Row, ValueName, ValuePeers, View, copy_for_peer};
 use kuberaft_replica::parts::SharedStore;
 use kuberaft_types::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::Cluster;
 
@@ -42,7 +43,7 @@ impl PortTable {
 
 impl ValuePorts {
     pub(crate) fn table(&self) -> MutexGuard<'_, PortTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Serves the values of a node, and returns its way to the others.

@@ -1,7 +1,7 @@
 //! Three members with the production `api` and `service`, and a network in memory.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_client::store::internal::{ClientBug, Dial, Dialing, with_bug};
@@ -13,6 +13,7 @@ use kuberaft_node::service::{Service, ServiceSettings, plant_leaving_by_creation
 use kuberaft_runtime::driver::MemoryCluster;
 use kuberaft_runtime::{HoldSafety, HoldsRequest, HoldsResponses};
 use kuberaft_types::internal::Random;
+use parking_lot::Mutex;
 use tokio::io::{
     AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, copy_bidirectional, duplex, split,
 };

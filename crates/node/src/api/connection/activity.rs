@@ -4,8 +4,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use axum::body::{Body, HttpBody};
 use axum::http::Version;
 use hyper::body::{Frame, SizeHint};
 use kuberaft_platform::tls::{Idle, LastActivity};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::buffers::{Buffers, FRAME_CHARGE_MAX, Output, UnsentData};
 use super::hangup::HangupProbe;
@@ -108,7 +109,7 @@ impl Activity {
     }
 
     fn probe(&self) -> MutexGuard<'_, Option<HangupProbe>> {
-        self.probe.lock().unwrap_or_else(PoisonError::into_inner)
+        self.probe.lock()
     }
 
     /// Whether the client must respond to HTTP/2 pings. One that pauses a download does not even read them.

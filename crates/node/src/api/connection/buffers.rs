@@ -4,13 +4,14 @@
 //! does not report either, so input is counted from the socket to the request's body, and output until its buffer is dropped.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Sleep, sleep};
 
 use super::serve::HEAD_BYTES_MAX;
@@ -187,7 +188,7 @@ impl Buffers {
     }
 
     fn paused(&self) -> MutexGuard<'_, [PausedStreams; 2]> {
-        self.paused.lock().unwrap_or_else(PoisonError::into_inner)
+        self.paused.lock()
     }
 
     fn is_behind(&self) -> bool {

@@ -8,8 +8,8 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::StreamExt;
@@ -17,6 +17,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::task::AtomicWaker;
 use kuberaft_runtime::TurnWaker;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::coop::unconstrained;
 
 /// Enough to read one request, or to write one response, without yielding.
@@ -34,7 +35,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Request
 
 impl RequestExecutor {
     fn lock(&self) -> MutexGuard<'_, Vec<BoxFuture<'static, ()>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Runs `connection` and its requests. Requests that are not answered at its end are dropped. Each turn
@@ -111,12 +112,12 @@ mod tests {
         for number in 0..16 {
             let polled = Arc::clone(&polled);
             executor.execute(poll_fn(move |cx| {
-                polled.lock().unwrap().insert(number);
+                polled.lock().insert(number);
                 cx.waker().wake_by_ref();
                 Poll::Pending
             }));
         }
         assert_eq!(executor.run(pin!(pending()), |_| ()).now_or_never(), None);
-        assert_eq!(polled.lock().unwrap().len(), 16);
+        assert_eq!(polled.lock().len(), 16);
     }
 }

@@ -145,7 +145,7 @@ async fn fill(server: &TestServer, prefix: &str, count: usize, lease: LeaseId) {
 }
 
 async fn prepare(server: &TestServer, count: usize) {
-    Arc::make_mut(&mut server.replica.status.write().unwrap().configuration).feature_level = FOOTPRINT_LEVEL;
+    Arc::make_mut(&mut server.replica.status.write().configuration).feature_level = FOOTPRINT_LEVEL;
     fill(server, "gone/", count, LeaseId::NONE).await;
     write(server, txn([kuberaft_core::kv::Op::Delete(kuberaft_core::kv::Keys::prefix(b"gone/"))])).await;
     for id in 1..=count as u64 {

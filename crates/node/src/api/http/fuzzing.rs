@@ -1,6 +1,6 @@
 //! Bytes of a client, on a connection that ends in the real routes.
 
-use std::sync::{OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use kuberaft_runtime::driver::MemoryReplica;
@@ -26,8 +26,8 @@ fn runtime() -> &'static Runtime {
 
 /// Whatever a client sends, it gets no answer that says that the server is wrong.
 pub fn http(data: &[u8]) {
-    static TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _turn = TURN.lock();
     let (service, replica) = (Service::sample(ServiceSettings::default()), MemoryReplica::leader());
     let answer = runtime().block_on(async {
         service.start_on(&replica);

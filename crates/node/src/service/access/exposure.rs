@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_client::client::internal::{ExposedClient, Exposure};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::ledger::ConnectionAccount;
@@ -45,7 +46,7 @@ impl ExposedClients {
     }
 
     fn connect(&self, client: (Exposure, IpAddr), now: Instant) -> Arc<()> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if all.len() >= CLIENTS_MAX && !all.contains_key(&client) {
             all.retain(|_, sighting| sighting.is_recent(now));
             if all.len() >= CLIENTS_MAX {
@@ -60,7 +61,7 @@ impl ExposedClients {
     }
 
     pub(super) fn report(&self, now: Instant, is_auth_enabled: bool) -> Vec<ExposedClient> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.iter()
             .filter(|((exposure, _), sighting)| {
                 sighting.is_recent(now) && !(is_auth_enabled && *exposure == Exposure::Anonymous)

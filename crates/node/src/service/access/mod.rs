@@ -6,12 +6,13 @@ mod exposure;
 pub(super) mod login;
 mod logout;
 
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuberaft_client::client::internal::ExposedClient;
 use kuberaft_core::kv::View;
 use kuberaft_core::kv::access::{AccessError, Need, Principal};
+use parking_lot::RwLock;
 use tokio::time::Instant;
 
 use self::administrators::VerifyToken;
@@ -94,7 +95,7 @@ impl Authenticator {
 
     /// Returns the test for a token that is derived from the members' secret.
     pub(super) fn members_token(&self) -> Option<VerifyToken> {
-        self.members_token.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.members_token.read().clone()
     }
 }
 

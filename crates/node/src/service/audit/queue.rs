@@ -2,11 +2,12 @@
 
 use std::convert::Infallible;
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use kuberaft_platform::metrics::IntCounter;
+use parking_lot::Mutex;
 
 use super::AuditLevel;
 use crate::ledger::Share;
@@ -72,8 +73,7 @@ impl AuditLog {
     }
 
     pub(super) fn has_stalled(&self) -> bool {
-        let busy_since =
-            |queue: &Arc<AuditQueue>| *queue.writer.busy_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let busy_since = |queue: &Arc<AuditQueue>| *queue.writer.busy_since.lock();
         self.0.as_ref().and_then(busy_since).is_some_and(|since| since.elapsed() >= STALL_TIME)
     }
 
@@ -132,7 +132,7 @@ impl WriterState {
     }
 
     fn timed<T>(&self, call: impl FnOnce() -> T) -> T {
-        let set = |since| *self.busy_since.lock().unwrap_or_else(PoisonError::into_inner) = since;
+        let set = |since| *self.busy_since.lock() = since;
         set(Some(Instant::now()));
         let result = call();
         set(None);

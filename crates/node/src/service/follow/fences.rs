@@ -1,6 +1,5 @@
 //! Keeps a cluster from passing for the current one once it knows that another may have taken over.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use kuberaft_backup::follow::FollowError;
@@ -26,7 +25,7 @@ impl Follower {
             match self.state().following() {
                 // A source that has gone away stays as fenced as it was.
                 Some(link) => drop(self.look_for_fence(link).await),
-                None => *self.source_fence.lock().unwrap_or_else(PoisonError::into_inner) = None,
+                None => *self.source_fence.lock() = None,
             }
             sleep(FENCE_INTERVAL).await;
         }
@@ -38,13 +37,13 @@ impl Follower {
     ) -> Result<Option<u64>, FollowError> {
         let fences = self.source.connect(Some(link.cluster_id)).await?.fences().await?;
         let found = foreign_fence(self.cluster_id(), &fences);
-        *self.source_fence.lock().unwrap_or_else(PoisonError::into_inner) = found;
+        *self.source_fence.lock() = found;
         Ok(found)
     }
 
     /// Returns what the last look has found.
     pub(super) fn source_fence(&self) -> Option<u64> {
-        *self.source_fence.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.source_fence.lock()
     }
 }
 

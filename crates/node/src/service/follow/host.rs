@@ -1,7 +1,7 @@
 //! A replica and a client of the source, as the follower's tasks see them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_backup::etcd_hash;
@@ -12,6 +12,7 @@ use kuberaft_core::kv::follow::{FollowChange, FollowState, FollowStep};
 use kuberaft_core::kv::{ABRIDGED_LEVEL, AbridgedRevision, Submission, SubmitError, View, Work};
 use kuberaft_runtime::driver::{Handle, Refusal, WriteSource};
 use kuberaft_types::{ClusterId, Revision};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
@@ -64,7 +65,7 @@ impl Follower {
     }
 
     pub(super) fn progress(&self) -> MutexGuard<'_, FollowProgress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 
     pub(super) fn forget_progress(&self) {

@@ -1,7 +1,6 @@
 //! What a follower reports: its phase, its lag, and whether clients still write to the source directly.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 
 use kuberaft_backup::follow::ports::FollowHost;
 use kuberaft_backup::follow::{FollowError, FollowTask};
@@ -79,7 +78,7 @@ impl Follower {
         let Some(second) = second_of(view, revision).filter(|_| !may_be_expiry(view, revision)) else {
             return;
         };
-        let mut counts = self.forwarded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.forwarded.lock();
         *counts.entry(second).or_default() += 1;
         if counts.len() as u64 > RECENT_SECONDS + 2 {
             counts.pop_first();
@@ -131,9 +130,7 @@ impl FollowOps {
             report.problem =
                 report.problem.or_else(|| progress.problems.values().next().map(ToString::to_string));
         }
-        let forwarded = self
-            .follower()
-            .map(|follower| follower.forwarded.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        let forwarded = self.follower().map(|follower| follower.forwarded.lock().clone());
         Some(MemberFollowing { report, forwarded: forwarded.into_iter().flatten().collect() })
     }
 

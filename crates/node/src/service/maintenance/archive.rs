@@ -1,6 +1,6 @@
 //! The stream of applied entries from which `kuberaft archive` makes its objects, and the progress that it reports back.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use kuberaft_core::health::ArchiveNews;
 use kuberaft_core::supervisor::News;
 use kuberaft_runtime::driver::unix_ms;
 use kuberaft_types::{ClusterId, LogIndex};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -60,7 +61,7 @@ pub(crate) struct ArchiveReports(Mutex<Option<(ArchiveProgress, Instant)>>);
 impl ArchiveReports {
     /// Returns the latest report that this node has received since it started.
     pub(crate) fn latest(&self) -> Option<ArchiveState> {
-        let (progress, at) = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let (progress, at) = (*self.0.lock())?;
         Some(ArchiveState { progress, age_ms: u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX) })
     }
 }
@@ -78,8 +79,7 @@ impl MaintenanceOps {
             stored: progress.stored_index.unwrap_or(progress.last_index),
             unix_ms: unix_ms(),
         });
-        *self.state.archive.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some((progress, Instant::now()));
+        *self.state.archive.0.lock() = Some((progress, Instant::now()));
         Ok(())
     }
 

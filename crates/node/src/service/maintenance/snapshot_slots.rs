@@ -1,9 +1,10 @@
 //! Who takes a snapshot: each keeps what was overwritten meanwhile in memory, so there are few at a time, and one that is
 //! taken slowly ends when another client wants its place.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -91,13 +92,13 @@ impl SnapshotSlots {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<ActiveDownload>>> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.taken.lock()
     }
 }
 
 impl ActiveDownload {
     fn pace(&self) -> MutexGuard<'_, DownloadRate> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pace.lock()
     }
 }
 

@@ -3,8 +3,9 @@
 pub(super) mod load;
 pub(super) mod slow;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::load::LoadMeter;

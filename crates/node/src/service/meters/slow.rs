@@ -1,7 +1,6 @@
 //! Describes requests that took long, for the log and for `kuberaft top`.
 
 use std::ops::Range;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use kuberaft_client::client::internal::SlowRequest;
@@ -86,8 +85,7 @@ impl MeterOps {
         if took < self.local.settings.slow_request {
             return;
         }
-        let noted =
-            self.state.slow_requests.lock().unwrap_or_else(PoisonError::into_inner).note(Instant::now());
+        let noted = self.state.slow_requests.lock().note(Instant::now());
         let Some(more) = noted else { return };
         let slow = describe();
         // `kuberaft report` cuts a line at `client`, so all that clients chose comes after it.

@@ -1,6 +1,6 @@
 //! What the server sets before it serves, and the start.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_core::kv::Repairs;
@@ -23,7 +23,7 @@ use crate::service::watch::Watchers;
 impl Service {
     /// Has callers be administrators, too, who have a bearer token for which `verify` says yes.
     pub fn verify_tokens_by(&self, verify: VerifyToken) {
-        *self.access.auth.members_token.write().unwrap_or_else(PoisonError::into_inner) = Some(verify);
+        *self.access.auth.members_token.write() = Some(verify);
     }
 
     /// Accepts the tokens of service accounts from now on. The first call counts.

@@ -11,7 +11,7 @@
 //! All this is in memory only. Forgetting costs a write, and never the lock.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use futures_util::stream::FuturesUnordered;
 use kuberaft_core::kv::View;
 use kuberaft_runtime::{HeldKey, HoldSafety, HoldsRequest, HoldsResponses};
 use kuberaft_types::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
 use super::QueueOps;
@@ -67,7 +68,7 @@ enum ClaimState {
 
 impl Holds {
     fn table(&self) -> MutexGuard<'_, HoldTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

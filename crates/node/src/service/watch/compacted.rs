@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kuberaft_core::kv::CompactedHistory;
 use kuberaft_runtime::driver::Handle;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -42,7 +43,7 @@ impl Compactions {
     }
 
     fn inbox(&self) -> MutexGuard<'_, Arrivals> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inbox.lock()
     }
 
     /// Runs on apply's thread. A history that nobody needs is dropped at once, because the store must copy what it shares with one.

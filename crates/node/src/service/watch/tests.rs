@@ -81,7 +81,7 @@ async fn watchers_of_a_large_revision_take_turns_and_others_do_not_wait() {
         loop {
             assert_eq!(watch.stream.progress(), None, "a watcher that waits has not received the revision");
             let part = watch.next_changes().await.unwrap().unwrap();
-            order.lock().unwrap().push(number);
+            order.lock().push(number);
             received += part.changes.len();
             if !part.is_partial {
                 return received;
@@ -92,6 +92,6 @@ async fn watchers_of_a_large_revision_take_turns_and_others_do_not_wait() {
         futures_util::future::join_all(large.into_iter().enumerate().map(receive)).await,
         [keys.len(); 3]
     );
-    let order = order.into_inner().unwrap();
+    let order = order.into_inner();
     assert!(order.len() > 3 && order.chunks(3).all(|round| round == [0, 1, 2]), "{order:?}");
 }

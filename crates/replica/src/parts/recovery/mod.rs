@@ -2,7 +2,7 @@
 
 mod survivor;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kuberaft_core::consensus::KV_COMMANDS;
@@ -10,6 +10,7 @@ use kuberaft_core::kv::StateRecord;
 use kuberaft_plant::{Plant, Planted};
 use kuberaft_raft::{ApplyInput, Committed, Entry, HardState, IndexedConfigurations, SettingsError};
 use kuberaft_types::{FeatureLevel, Instant, LogIndex, LogPosition, NodeId};
+use parking_lot::Mutex;
 pub use survivor::{Survivor, SurvivorError, survivor};
 
 use super::snapshot::Shelf;

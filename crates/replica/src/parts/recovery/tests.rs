@@ -88,7 +88,7 @@ fn a_compacted_log_continues_from_the_checkpoint() {
     assert_eq!(status.configuration, Some(configuration()), "the log no longer holds its entry");
     assert_eq!((status.configuration_index, status.first_log_index), (LogIndex(1), first));
     assert_eq!((status.term, status.commit_index), (VOTE.term, LogIndex(60)));
-    assert_eq!(replica.apply.checkpoint(), *replica.state.lock().unwrap().checkpoint());
+    assert_eq!(replica.apply.checkpoint(), *replica.state.lock().checkpoint());
     assert_eq!(replica.apply.checkpoint().time, LogTime(60));
 
     // The node reports the recovered state to the other members.

@@ -2,11 +2,12 @@
 //! memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kuberaft_core::kv::Store;
 use kuberaft_raft::Snapshot;
 use kuberaft_types::{Revision, StagedId};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::storage::StorageError;
 
@@ -53,7 +54,7 @@ impl<G> Default for Shelf<G> {
 
 /// No code panics while it holds one of these locks.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl<G> Shelf<G> {

@@ -26,7 +26,7 @@ impl<W: Waiters> Dispatcher<W> {
         else {
             return;
         };
-        if let Some(Ok(observe)) = self.on_applied.as_mut().map(std::sync::Mutex::get_mut) {
+        if let Some(observe) = &self.on_applied {
             for Ticket { arrived_at, admitted_at, .. } in &tickets {
                 let (admission, commit) = (admitted_at.since(*arrived_at), committed_at.since(*admitted_at));
                 observe(WriteStages { admission, commit, apply: now.since(committed_at) });

@@ -10,7 +10,6 @@ mod tests;
 pub(super) mod upkeep;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -215,8 +214,7 @@ pub struct Dispatcher<W: Waiters> {
     deliveries: usize,
     /// A failed write has made room in a lane since the last admission.
     has_new_room: bool,
-    /// The mutex is never locked. It keeps this type `Sync`, and with it the released `sim::cluster::Cluster`.
-    on_applied: Option<Mutex<WriteObserver>>,
+    on_applied: Option<WriteObserver>,
     /// The time of the current turn.
     now: Instant,
     readers: HashMap<ReadId, W::Read>,
@@ -278,7 +276,7 @@ impl<W: Waiters> Dispatcher<W> {
     /// Calls `observe` for each write of this node that is applied.
     #[must_use]
     pub fn with_observer(self, observe: Box<dyn Fn(WriteStages) + Send>) -> Self {
-        Self { on_applied: Some(Mutex::new(observe)), ..self }
+        Self { on_applied: Some(observe), ..self }
     }
 
     /// Returns how many writes wait for admission.

@@ -7,10 +7,10 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::kv::Row;
 use kuberaft_types::RowRevision;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::value_files::{RecordedFile, ValueFiles, ValueReader};
@@ -111,7 +111,7 @@ impl LargeValues {
     }
 
     fn marks(&self) -> MutexGuard<'_, Vec<(RowRevision, u64)>> {
-        self.marks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.marks.lock()
     }
 
     /// Takes note of a stub that was written or loaded, as a place where the single file can be cut.

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kuberaft_raft::{AppendEntries, Entry, HardState, Payload};
 use kuberaft_types::fuzz_input::Input;
 use kuberaft_types::{ClusterId, IoId, LogIndex, LogPosition, LogTime, NodeId, Term};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::format::{self, RecordContent, SegmentHeader};
 use super::{Options, Owner, Wal, inspect, segment};
@@ -25,7 +26,7 @@ type FuzzFileBytes = Arc<Mutex<Vec<u8>>>;
 struct FuzzFiles(Arc<Mutex<BTreeMap<PathBuf, FuzzFileBytes>>>);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl FuzzFiles {

@@ -61,7 +61,7 @@ fn what_is_left_when_apply_ends_is_written_and_the_core_hears_of_it() {
         panic!("the core is told of the checkpoint only")
     };
     assert_eq!(position.index.0, store.revision().0);
-    assert_eq!(state.lock().unwrap().checkpoint().applied, position);
+    assert_eq!(state.lock().checkpoint().applied, position);
     assert_eq!(metrics.raft_snapshot_index.get(), i64::try_from(position.index.0).unwrap());
 }
 

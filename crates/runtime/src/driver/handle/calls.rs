@@ -14,7 +14,6 @@ use super::{GRACE, Handle, Refusal, ReplicaStatus, RoleName, Save, WriteSource, 
 use crate::driver::clock;
 use crate::driver::doorbell::Doorbell;
 use crate::driver::messages::{ApplyPayer, Request, WriteReply};
-use crate::driver::repair_thread::locked;
 
 impl Handle {
     /// Replicates an encoded submission within the fair share of `source`, and returns what applying it did. Returns within
@@ -125,7 +124,7 @@ impl Handle {
 
     /// Returns how many values or value files are damaged.
     pub fn damaged_values(&self) -> usize {
-        let files = locked(&self.links().damage).value_files;
+        let files = self.links().damage.lock().value_files;
         files + self.value_cache().map_or(0, |cache| cache.repairs.suspects())
     }
 

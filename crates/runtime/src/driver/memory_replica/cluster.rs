@@ -127,7 +127,7 @@ impl MemoryCluster {
             } else {
                 member.time_out(now);
             }
-            let mut status = member.replica.status.write().unwrap();
+            let mut status = member.replica.status.write();
             if is_led {
                 let index = LogIndex(committed as u64 + 1);
                 (status.commit_index, status.applied_index, status.last_log_index) = (index, index, index);
@@ -161,7 +161,7 @@ impl MemoryMember {
     fn new(at: usize) -> Self {
         let (replica, requests) = MemoryReplica::without_thread();
         {
-            let mut status = replica.status.write().unwrap();
+            let mut status = replica.status.write();
             status.node_id = NodeId(at as u64 + 1);
             Arc::make_mut(&mut status.configuration).feature_level = FEATURE_LEVEL;
         }

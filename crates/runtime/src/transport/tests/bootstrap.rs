@@ -55,7 +55,7 @@ async fn an_emptied_member_stays_out_and_says_why() {
     assert_eq!(a_traffic.receive().await.0, 3);
     assert!(a_traffic.peers.send(NodeId(2), message(1)).is_err());
     assert!(!forming.is_finished());
-    assert_eq!(*b.disk.standing.lock().unwrap(), Standing::Empty);
+    assert_eq!(*b.disk.standing.lock(), Standing::Empty);
     forming.abort();
 }
 
@@ -68,8 +68,8 @@ async fn a_node_waits_for_the_others_by_name() {
     let _b = start(&addresses, "b", 2, Arc::default()).await;
     a.wait_for_reason("waiting for c to respond").await;
     // A wrong address.
-    let b_port = addresses.0.lock().unwrap()["b"].clone();
-    addresses.0.lock().unwrap().insert("c".into(), b_port);
+    let b_port = addresses.0.lock()["b"].clone();
+    addresses.0.lock().insert("c".into(), b_port);
     a.wait_for_reason("the address of c, is served by b").await;
     forming.abort();
 }
@@ -105,5 +105,5 @@ async fn founding_is_refused_to_strangers() {
     check(2, 1, both, "the nonce is stale").await;
     check(2, 0, founders(&[(1, "a"), (2, "b")]), "the nonce is stale").await;
     check(2, 1, founders(&[(2, "b")]), "the founder is not a voter").await;
-    assert_eq!(*b.disk.standing.lock().unwrap(), Standing::Empty);
+    assert_eq!(*b.disk.standing.lock(), Standing::Empty);
 }

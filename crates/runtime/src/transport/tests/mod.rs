@@ -8,8 +8,8 @@ mod snapshots;
 mod surroundings;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kuberaft_core::membership::{
@@ -20,6 +20,7 @@ use kuberaft_platform::metrics::Metrics;
 use kuberaft_raft::{Append, Configuration, Entry, Member, Message, Payload, Signal};
 use kuberaft_replica::parts::snapshot::{Receive, SnapshotOutcome};
 use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, ProposalId, ReadId, Session, Term};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
@@ -41,7 +42,7 @@ impl Addresses {
     fn resolver(&self) -> Resolver {
         let addresses = self.0.clone();
         Arc::new(move |name| {
-            let addresses = addresses.lock().unwrap();
+            let addresses = addresses.lock();
             addresses.get(name).into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect()
         })
     }
@@ -56,7 +57,7 @@ struct Disk {
 
 impl BootstrapStore for Disk {
     fn save(&self, record: &BootstrapRecord) -> Result<(), StoreError> {
-        *self.standing.lock().unwrap() = record.clone().into();
+        *self.standing.lock() = record.clone().into();
         if self.fails { Err("disk full".into()) } else { Ok(()) }
     }
 }
@@ -112,9 +113,9 @@ async fn start_among(
 ) -> TestPeer {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().to_string();
-    addresses.0.lock().unwrap().insert(name.into(), port.clone());
+    addresses.0.lock().insert(name.into(), port.clone());
     let (local, directory) = (local(name, id), PeerDirectory::default());
-    let standing = disk.standing.lock().unwrap().clone();
+    let standing = disk.standing.lock().clone();
     let entrance = Entrance { policy, name_in_use_max: Duration::ZERO, interval: Duration::from_millis(5) };
     let settings = neighbours.settings.clone();
     let way = Bootstrap::new(local.clone(), standing, entrance);
@@ -305,7 +306,7 @@ async fn three_empty_nodes_form_one_cluster_and_talk() {
         if let Some(configuration) = &formed.configuration {
             assert_eq!(*configuration, founders(&members));
         }
-        assert_eq!(*node.disk.standing.lock().unwrap(), Standing::Member(formed.clone()));
+        assert_eq!(*node.disk.standing.lock(), Standing::Member(formed.clone()));
         assert_eq!(node.service.reasons().borrow().clone(), "");
     }
     let mut traffic: Vec<_> = nodes.iter().map(|node| node.run(cluster_id, &members)).collect();

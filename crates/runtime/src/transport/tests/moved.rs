@@ -29,7 +29,7 @@ async fn next_attempt(listener: &TcpListener) -> TcpStream {
 async fn a_peer_that_makes_contact_is_not_waited_for_at_its_old_address() {
     let (addresses, (old, old_address)) = (Addresses::default(), silent_port().await);
     let a = start_patient(&addresses).await;
-    addresses.0.lock().unwrap().insert("b".into(), old_address);
+    addresses.0.lock().insert("b".into(), old_address);
     let mut at_a = a.run(X, &MEMBERS);
     let _attempt = next_attempt(&old).await;
     let b = start(&addresses, "b", 2, member_of(X)).await;
@@ -44,11 +44,11 @@ async fn a_peer_that_makes_contact_is_not_waited_for_at_its_old_address() {
 async fn a_new_address_ends_the_attempt_at_the_old_one() {
     let (addresses, (old, old_address)) = (Addresses::default(), silent_port().await);
     let a = start_patient(&addresses).await;
-    addresses.0.lock().unwrap().insert("b".into(), old_address.clone());
+    addresses.0.lock().insert("b".into(), old_address.clone());
     let _at_a = a.run(X, &MEMBERS);
     let _attempt = next_attempt(&old).await;
     let (new, new_address) = silent_port().await;
-    addresses.0.lock().unwrap().insert("b".into(), format!("{new_address},{old_address}"));
+    addresses.0.lock().insert("b".into(), format!("{new_address},{old_address}"));
     next_attempt(&new).await;
 }
 
@@ -59,7 +59,7 @@ async fn after_a_contact_the_likeliest_address_comes_first_again() {
     // The new pod has its address, but refuses connections until its process listens.
     let new = TcpSocket::new_v4().unwrap();
     new.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    addresses.0.lock().unwrap().insert("b".into(), format!("{},{old_address}", new.local_addr().unwrap()));
+    addresses.0.lock().insert("b".into(), format!("{},{old_address}", new.local_addr().unwrap()));
     let at_a = a.run(X, &MEMBERS);
     let _attempt = next_attempt(&old).await;
     let new = new.listen(1).unwrap();

@@ -120,7 +120,7 @@ async fn nobody_but_its_own_cluster_binds_an_empty_node() {
         let form = proto::FormRequest { route, nonce, configuration };
         unknown(client.form(form).await.unwrap_err());
     }
-    assert_eq!(*b.disk.standing.lock().unwrap(), Standing::Empty);
+    assert_eq!(*b.disk.standing.lock(), Standing::Empty);
     a.stop().await;
     // The cluster that has added it.
     let a = start(&addresses, "a", 1, member_of(X)).await;

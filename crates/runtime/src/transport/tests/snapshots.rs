@@ -26,7 +26,7 @@ struct ReceivedChunks {
 impl Receive for Taker {
     fn offer(&self, from: NodeId, header: Header) -> Result<Option<u64>, SnapshotRefused> {
         assert_eq!(from, NodeId(1));
-        let mut taken = self.state.lock().unwrap();
+        let mut taken = self.state.lock();
         taken.offers += 1;
         if taken.header.replace(header.clone()).is_some_and(|before| before != header) {
             taken.chunks.clear();
@@ -36,10 +36,10 @@ impl Receive for Taker {
     }
 
     fn chunk(&self, _: NodeId, id: u64, chunk: &Chunk) -> Result<bool, SnapshotRefused> {
-        let mut taken = self.state.lock().unwrap();
+        let mut taken = self.state.lock();
         assert_eq!(taken.header.as_ref().unwrap().id, id);
         assert_eq!(taken.chunks.len() as u64, chunk.number);
-        let mut refuse = self.refuse.lock().unwrap();
+        let mut refuse = self.refuse.lock();
         if let Some(at) = refuse.iter().position(|(number, _)| *number == chunk.number) {
             return Err(refuse.remove(at).1);
         }
@@ -50,12 +50,12 @@ impl Receive for Taker {
 
 impl Taker {
     fn refuse(&self, number: u64, refused: SnapshotRefused) {
-        self.refuse.lock().unwrap().push((number, refused));
+        self.refuse.lock().push((number, refused));
     }
 
     /// Whether all of `cut` has come.
     fn has_all(&self, cut: &Cut) -> bool {
-        let taken = self.state.lock().unwrap();
+        let taken = self.state.lock();
         let id = taken.header.as_ref().unwrap().id;
         let mut all = Vec::new();
         cut.chunks(id, 0, |chunk| {
@@ -93,7 +93,7 @@ async fn a_snapshot_arrives_whole_and_is_counted() {
     assert_eq!(sender.ended.recv().await, Some(outcome(Some(POSITION))));
     assert!(taker.has_all(&cut(2)));
     assert_eq!(sender.metrics.raft_snapshots_sent_total.get(), 1);
-    let bytes: usize = taker.state.lock().unwrap().chunks.iter().map(|chunk| chunk.records.len()).sum();
+    let bytes: usize = taker.state.lock().chunks.iter().map(|chunk| chunk.records.len()).sum();
     let sent = sender.metrics.raft_snapshot_bytes_total.with_label_values(&["sent"]);
     assert_eq!(sent.get(), bytes as u64);
 }
@@ -107,7 +107,7 @@ async fn a_broken_transfer_continues_where_it_broke() {
     assert_eq!(sender.ended.recv().await, Some(outcome(Some(POSITION))));
     // Every chunk was taken once, or the taker would have said so.
     assert!(taker.has_all(&cut(2)));
-    assert_eq!(taker.state.lock().unwrap().offers, 3);
+    assert_eq!(taker.state.lock().offers, 3);
 }
 
 #[tokio::test]
@@ -117,7 +117,7 @@ async fn a_receiver_that_restarts_gets_all_of_it_again() {
     let addresses = b.addresses.clone();
     let (server, stop) = (b.server, b.stop);
     sender.peers.send_snapshot(cut(2));
-    while taker.state.lock().unwrap().chunks.len() < 2 {
+    while taker.state.lock().chunks.len() < 2 {
         tokio::task::yield_now().await;
     }
     let _ = stop.send(());
@@ -135,11 +135,11 @@ async fn a_transfer_ends_when_the_receiver_does_not_want_it_or_is_unknown() {
     taker.refuse(1, SnapshotRefused::Outdated("a newer term is known"));
     sender.peers.send_snapshot(cut(2));
     assert_eq!(sender.ended.recv().await, Some(outcome(None)));
-    assert_eq!(taker.state.lock().unwrap().offers, 1);
+    assert_eq!(taker.state.lock().offers, 1);
     taker.refuse(1, SnapshotRefused::Malformed("a bad chunk".into()));
     sender.peers.send_snapshot(cut(2));
     assert_eq!(sender.ended.recv().await, Some(outcome(None)));
-    assert_eq!(taker.state.lock().unwrap().offers, 2);
+    assert_eq!(taker.state.lock().offers, 2);
     sender.peers.send_snapshot(cut(9));
     assert_eq!(sender.ended.recv().await, Some(SnapshotOutcome { to: NodeId(9), ..outcome(None) }));
 }
@@ -151,14 +151,14 @@ async fn a_transfer_ends_with_the_leadership_or_the_membership() {
     sender.leads.store(false, Ordering::Relaxed);
     sender.peers.send_snapshot(cut(2));
     assert_eq!(sender.ended.recv().await, Some(outcome(None)));
-    assert_eq!(taker.state.lock().unwrap().chunks.len(), 0);
+    assert_eq!(taker.state.lock().chunks.len(), 0);
 
     sender.leads.store(true, Ordering::Relaxed);
     for _ in 0..100 {
         taker.refuse(2, SnapshotRefused::NotNow("again and again"));
     }
     sender.peers.send_snapshot(cut(2));
-    while taker.state.lock().unwrap().chunks.len() < 2 {
+    while taker.state.lock().chunks.len() < 2 {
         tokio::task::yield_now().await;
     }
     sender.peers.set_peers(&BTreeMap::new());
@@ -172,7 +172,7 @@ async fn a_newer_snapshot_takes_the_place_of_one_on_its_way() {
         taker.refuse(2, SnapshotRefused::NotNow("for a while"));
     }
     sender.peers.send_snapshot(cut(2));
-    while taker.state.lock().unwrap().chunks.len() < 2 {
+    while taker.state.lock().chunks.len() < 2 {
         tokio::task::yield_now().await;
     }
     let later = Cut { term: Term(5), ..cut(2) };
@@ -208,7 +208,7 @@ async fn hostile_snapshots_are_refused_by_name() {
     for (offer, code) in offers {
         assert_eq!(client.offer_snapshot(offer).await.unwrap_err().code(), code);
     }
-    assert_eq!(taker.state.lock().unwrap().offers, 0);
+    assert_eq!(taker.state.lock().offers, 0);
     client.offer_snapshot(header(route(1, 2))).await.unwrap();
     let chunk = |number, route| proto::SnapshotChunk { route, id: 7, number, ..Default::default() };
     let streams = [

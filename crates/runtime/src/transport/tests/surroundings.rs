@@ -55,13 +55,13 @@ async fn nothing_is_made_durable_or_told_before_the_surroundings_agree() {
     a.wait_for_reason("nobody is expected").await;
     agree.send_replace(1);
     a.wait_for_reason("the latch is filled").await;
-    assert_eq!(*a.disk.standing.lock().unwrap(), Standing::Empty);
+    assert_eq!(*a.disk.standing.lock(), Standing::Empty);
     agree.send_replace(2);
     a.wait_for_reason("the latch cannot be filled").await;
     let id = intended.wait_for(Option::is_some).await.unwrap().unwrap();
-    assert_eq!(a.disk.standing.lock().unwrap().cluster_id(), Some(id));
+    assert_eq!(a.disk.standing.lock().cluster_id(), Some(id));
     for peer in [&b, &c] {
-        assert_eq!(*peer.disk.standing.lock().unwrap(), Standing::Empty, "told too early");
+        assert_eq!(*peer.disk.standing.lock(), Standing::Empty, "told too early");
     }
     agree.send_replace(3);
     for formed in [forming, b_forms, c_forms] {

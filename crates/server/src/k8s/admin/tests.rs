@@ -1,7 +1,8 @@
 //! What an administrator reads and deletes, against an API server that gives prepared answers.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -27,7 +28,7 @@ impl FakeApiServer {
             for (status, body) in answers {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let request = read(&mut stream).await;
-                asked.lock().unwrap().push(request);
+                asked.lock().push(request);
                 let body = body.to_string();
                 let length = body.len();
                 let head = format!(
@@ -41,7 +42,7 @@ impl FakeApiServer {
     }
 
     fn requests(&self) -> Vec<(String, Value)> {
-        self.requests.lock().unwrap().clone()
+        self.requests.lock().clone()
     }
 }
 

@@ -1,10 +1,9 @@
 //! The leader's controller, a fake cluster at one hand and a misbehaving API server at the other.
 
-use std::sync::Mutex;
-
 use kuberaft_core::membership::{AdminFuture, Administrator, RemovedBy};
 use kuberaft_node::service::{ServiceSettings, no_members};
 use kuberaft_runtime::driver::{Configuration, Member, MemoryReplica, PeerStatus};
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::*;
@@ -23,7 +22,7 @@ struct Fake {
 
 impl Administrator for Fake {
     fn at_leader(&self, request: AdminRequest, _: bool, _: Duration) -> AdminFuture<'_> {
-        let mut status = self.replica.status.write().unwrap();
+        let mut status = self.replica.status.write();
         match request {
             AdminRequest::Change { change, expected } => {
                 assert_eq!(expected, Some(status.configuration_index));
@@ -31,10 +30,10 @@ impl Administrator for Fake {
                 configuration.voters.retain(|id, _| !change.remove.contains(id));
                 status.configuration = Arc::new(configuration);
                 status.configuration_index.0 += 1;
-                self.changes.lock().unwrap().push(change);
+                self.changes.lock().push(change);
             }
             AdminRequest::Transfer { to } => {
-                self.hand_overs.lock().unwrap().extend(to);
+                self.hand_overs.lock().extend(to);
                 status.leader = to;
             }
             AdminRequest::Join { .. } => unreachable!("the controller adds nobody"),
@@ -75,7 +74,7 @@ impl Fake {
             in_flight: (0, 0),
             gets_snapshot: false,
         };
-        let mut status = self.replica.status.write().unwrap();
+        let mut status = self.replica.status.write();
         status.cluster_id = OWN;
         status.peers = (2..=voters).map(peer).collect();
         let voters = (1..=voters).map(|id| (NodeId(id), member(id))).collect();
@@ -84,7 +83,7 @@ impl Fake {
     }
 
     fn follow(&self) {
-        self.replica.status.write().unwrap().leader = Some(NodeId(2));
+        self.replica.status.write().leader = Some(NodeId(2));
     }
 
     fn waits_for(&self, what: &str) -> bool {
@@ -97,7 +96,7 @@ impl Fake {
 
     fn removed(&self) -> Vec<Vec<u64>> {
         let ids = |change: &Change| change.remove.iter().map(|id| id.0).collect();
-        self.changes.lock().unwrap().iter().map(ids).collect()
+        self.changes.lock().iter().map(ids).collect()
     }
 }
 
@@ -305,7 +304,7 @@ async fn a_pod_of_an_old_template_is_evicted_once_the_budget_allows() {
     server.put("pods", pod(1, None));
     eventually("the next", || server.count("POST pods/eviction kv-2") == 1).await;
     server.put("pods", pod(2, None));
-    eventually("the leader hands over", || !cluster.hand_overs.lock().unwrap().is_empty()).await;
+    eventually("the leader hands over", || !cluster.hand_overs.lock().is_empty()).await;
     assert_eq!(server.count("POST pods/eviction kv-0"), 0);
 }
 
@@ -377,7 +376,7 @@ async fn a_rollout_continues_with_pods_too_many_to_become_members() {
         eventually("an eviction", || server.count(&eviction) == 1).await;
         server.put("pods", pod(ordinal, None));
     }
-    eventually("the leader hands over", || !cluster.hand_overs.lock().unwrap().is_empty()).await;
+    eventually("the leader hands over", || !cluster.hand_overs.lock().is_empty()).await;
     assert_eq!(server.count("GET pods kv-5") + server.count("POST pods/eviction kv-5"), 0, "not in the role");
     assert_eq!(cluster.majority_on_one_node(), 0);
     eventually("the Event", || is_announced(&server, "TooManyReplicas")).await;

@@ -1,13 +1,14 @@
 //! A member's part in the [`ReleaseSecrets`]: it follows their Secret, keeps a copy, and issues its own certificate.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kuberaft_client::tls::TlsError;
 use kuberaft_platform::metrics::Metrics;
 use kuberaft_platform::tls::{Administrators, PeerSecrets, Port, client_port_of_pem};
 use kuberaft_types::internal::Backoff;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::write_private;
@@ -106,7 +107,7 @@ impl HeldSecrets {
     }
 
     fn held(&self) -> MutexGuard<'_, Option<Held>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 
     /// Uses `secrets` from now on, and renews the certificate if that is due. Returns whether they are new to this member.

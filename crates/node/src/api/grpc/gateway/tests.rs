@@ -194,7 +194,7 @@ async fn a_large_delete_of_an_anonymous_client_returns_the_previous_values() {
     const KEYS: u32 = 1 << 16;
     for level in [FeatureLevel(0), FOOTPRINT_LEVEL] {
         let server = TestServer::start().await;
-        Arc::make_mut(&mut server.replica.status.write().unwrap().configuration).feature_level = level;
+        Arc::make_mut(&mut server.replica.status.write().configuration).feature_level = level;
         for first in (0..KEYS).step_by(128) {
             let put = |number| Op::Put {
                 key: format!("a{number}").into(),

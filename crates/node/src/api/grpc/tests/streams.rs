@@ -142,7 +142,7 @@ async fn a_node_that_starts_or_stops_does_not_end_a_watch_that_requires_a_leader
         refused.message() == NO_LEADER
     };
     assert!(!is_final().await, "it has no replica yet");
-    server.replica.status.write().unwrap().leader = None;
+    server.replica.status.write().leader = None;
     server.service.start_on(&server.replica);
     assert!(!is_final().await, "it has not found its leader yet");
     server.lose_leader();
@@ -237,7 +237,7 @@ async fn an_alarm_or_a_peer_url_takes_effect_or_is_refused() {
     assert_eq!(alarm(AlarmAction::Deactivate, AlarmType::Nospace).await, Ok(1));
     KvClient::new(channel.clone()).put(put()).await.unwrap();
     assert_eq!(alarm(AlarmAction::Deactivate, AlarmType::Nospace).await, Ok(0));
-    server.replica.status.write().unwrap().is_space_low = true;
+    server.replica.status.write().is_space_low = true;
     assert_eq!(alarm(AlarmAction::Get, AlarmType::None).await, Ok(1));
     assert_eq!(alarm(AlarmAction::Get, AlarmType::Corrupt).await, Ok(0));
     assert_eq!(alarm(AlarmAction::Deactivate, AlarmType::Nospace).await, Err(Code::FailedPrecondition));

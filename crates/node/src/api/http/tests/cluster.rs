@@ -75,7 +75,7 @@ async fn the_reports_of_all_members_come_in_one_stream() {
 #[tokio::test]
 async fn each_reason_of_a_status_report_has_its_code() {
     let server = TestServer::start().await;
-    server.replica.status.write().unwrap().leader = None;
+    server.replica.status.write().leader = None;
     server.service.advise(Some("start the others".into()));
     let report = crate::api::http::own_reports(Arc::clone(&server.service)).next().await.unwrap();
     let report: Value = serde_json::from_str(&report).unwrap();
@@ -146,10 +146,10 @@ async fn the_log_is_shown_without_values() {
 async fn scenarios_are_played_one_at_a_time_also_if_their_clients_are_gone() {
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (finish, finished) = std::sync::mpsc::channel::<()>();
-    let (now, highest, finished) = (running.clone(), most.clone(), std::sync::Mutex::new(finished));
+    let (now, highest, finished) = (running.clone(), most.clone(), parking_lot::Mutex::new(finished));
     let scenarios = Scenarios::new(String::new(), None, move |_, _| {
         highest.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-        finished.lock().unwrap().recv().unwrap();
+        finished.lock().recv().unwrap();
         now.fetch_sub(1, Ordering::SeqCst);
         Some("{}".to_owned())
     });

@@ -22,7 +22,7 @@ async fn with_keys(level: FeatureLevel) -> TestServer {
 
 impl TestServer {
     fn set_cluster_level(&self, level: FeatureLevel) {
-        Arc::make_mut(&mut self.replica.status.write().unwrap().configuration).feature_level = level;
+        Arc::make_mut(&mut self.replica.status.write().configuration).feature_level = level;
     }
 
     async fn cursor_of(&self, target: &str) -> String {

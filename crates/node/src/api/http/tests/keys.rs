@@ -289,7 +289,7 @@ async fn only_stale_reads_do_without_the_leader() {
 #[tokio::test]
 async fn a_request_may_shorten_its_deadline_but_not_lengthen_it() {
     let server = TestServer::start().await;
-    let timeout = || *server.replica.timeout.lock().unwrap();
+    let timeout = || *server.replica.timeout.lock();
     server.get("/v1/kv/a?timeout=1s").await;
     assert!(timeout() <= Duration::from_secs(1), "{:?}", timeout());
     server.get("/v1/kv/a?timeout=3s").await;

@@ -1,6 +1,5 @@
 //! Members and leadership over HTTP.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use kuberaft_core::membership::{
@@ -8,6 +7,7 @@ use kuberaft_core::membership::{
 };
 use kuberaft_runtime::driver::{Change, Member, NewMember, PeerStatus};
 use kuberaft_types::LogIndex;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::*;
@@ -27,7 +27,7 @@ impl Administrator for Clerk {
     }
 
     fn anywhere(&self, request: AdminRequest, timeout: Duration) -> AdminFuture<'_> {
-        self.asked.lock().unwrap().push((request, timeout));
+        self.asked.lock().push((request, timeout));
         Box::pin(async { self.answer.clone() })
     }
 
@@ -51,7 +51,7 @@ fn change(change: Change, expected: Option<u64>) -> AdminRequest {
 async fn the_leader_reports_how_far_each_member_is() {
     let server = TestServer::start().await;
     {
-        let mut status = server.replica.status.write().unwrap();
+        let mut status = server.replica.status.write();
         let mut configuration = (*status.configuration).clone();
         let learner = Member { name: "late".into(), stays_learner: true, ..Member::default() };
         configuration.learners.insert(NodeId(4), learner);
@@ -105,7 +105,7 @@ async fn members_are_changed_by_name_or_id() {
         peer_addr: Some("new:7000".into()),
         stays_learner: false,
     };
-    let asked = clerk.asked.lock().unwrap();
+    let asked = clerk.asked.lock();
     let requests: Vec<_> = asked.iter().map(|(request, _)| request.clone()).collect();
     let expected = [
         change(Change { add: vec![new], ..Change::default() }, Some(7)),
@@ -169,5 +169,5 @@ async fn what_makes_no_sense_is_refused_before_anybody_is_asked() {
     for (method, target, body, status) in calls {
         server.call(method, target, &JSON, body).await.problem(status);
     }
-    assert!(clerk.asked.lock().unwrap().is_empty());
+    assert!(clerk.asked.lock().is_empty());
 }

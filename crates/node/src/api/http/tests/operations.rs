@@ -69,7 +69,7 @@ async fn the_feature_level_and_the_rollback_agree_while_the_level_changes() {
     let test = Arc::downgrade(&running);
     std::thread::spawn(move || {
         for level in [8, 1000].into_iter().cycle().take_while(|_| test.strong_count() > 0) {
-            Arc::make_mut(&mut status.write().unwrap().configuration).feature_level = FeatureLevel(level);
+            Arc::make_mut(&mut status.write().configuration).feature_level = FeatureLevel(level);
             std::thread::sleep(std::time::Duration::from_micros(10));
         }
     });
@@ -86,7 +86,7 @@ async fn programs_that_look_for_etcd_find_its_version_and_its_health() {
     let server = TestServer::start().await;
     assert_eq!(server.get("/version").await.json()["etcdserver"], "3.6.0");
     assert_eq!(server.get("/health").await.status, 200);
-    server.replica.status.write().unwrap().leader = None;
+    server.replica.status.write().leader = None;
     let reply = server.get("/health").await;
     assert_eq!((reply.status, &reply.json()["reason"]), (503, &"RAFT NO LEADER".into()));
 }
@@ -125,7 +125,7 @@ async fn an_alarm_stands_while_the_quota_or_the_disk_keeps_clients_from_writing(
     let healthy = serde_json::json!({"health": "true", "reason": ""});
     assert_eq!(health("?exclude=NOSPACE").await, (200, healthy));
 
-    server.replica.status.write().unwrap().is_space_low = true;
+    server.replica.status.write().is_space_low = true;
     let standing = alarms().await;
     assert_eq!((&standing[0]["name"], &standing[0]["member"]), (&"NOSPACE".into(), &Value::Null));
     assert_eq!((&standing[1]["name"], &standing[1]["member"]), (&"NOSPACE".into(), &"kuberaft-0".into()));
@@ -133,7 +133,7 @@ async fn an_alarm_stands_while_the_quota_or_the_disk_keeps_clients_from_writing(
     assert_eq!(status["reasons"], serde_json::json!([standing[0]["detail"], standing[1]["detail"]]));
     assert_eq!(status["healthy"], true);
 
-    server.replica.status.write().unwrap().is_space_low = false;
+    server.replica.status.write().is_space_low = false;
     assert_eq!(write("DELETE", "a", b"").await.status, 200);
     assert_eq!(alarms().await, serde_json::json!([]));
     assert_eq!(write("PUT", "b", b"1").await.status, 200);
@@ -188,15 +188,15 @@ async fn a_node_is_ready_when_it_follows_closely() {
         (reply.status, reply.text().to_owned())
     };
     assert_eq!(ready().await, (200, "ok\n".into()));
-    server.replica.status.write().unwrap().commit_index = LogIndex(9 + 5_000);
+    server.replica.status.write().commit_index = LogIndex(9 + 5_000);
     assert_eq!(ready().await, (200, "ok\n".into()));
-    server.replica.status.write().unwrap().commit_index = LogIndex(9 + 5_001);
+    server.replica.status.write().commit_index = LogIndex(9 + 5_001);
     assert_eq!(ready().await, (503, "5001 committed entries are not applied yet\n".into()));
-    server.replica.status.write().unwrap().commit_index = LogIndex(9);
-    server.replica.status.write().unwrap().has_quorum = false;
+    server.replica.status.write().commit_index = LogIndex(9);
+    server.replica.status.write().has_quorum = false;
     assert_eq!(ready().await, (503, "no majority of the voters is responding\n".into()));
-    server.replica.status.write().unwrap().role = RoleName::Follower;
-    server.replica.status.write().unwrap().leader = None;
+    server.replica.status.write().role = RoleName::Follower;
+    server.replica.status.write().leader = None;
     assert_eq!(ready().await, (503, "no leader is known\n".into()));
     assert_eq!(server.get("/livez").await.status, 200);
     server.service.advise(Some("scale back to 3".into()));
@@ -213,7 +213,7 @@ async fn probes_name_their_checks_and_leave_out_what_is_excluded_as_with_etcd() 
     let all = "[+]serializable_read ok\n[+]linearizable_read ok\nok\n";
     assert_eq!(server.get("/readyz?verbose").await.text(), all);
     assert_eq!(server.get("/livez?verbose").await.text(), "[+]serializable_read ok\nok\n");
-    server.replica.status.write().unwrap().leader = None;
+    server.replica.status.write().leader = None;
     let failed = server.get("/readyz?verbose").await;
     let expected = "[+]serializable_read ok\n[-]linearizable_read failed: no leader is known\n";
     assert_eq!((failed.status, failed.text()), (503, expected));
@@ -325,7 +325,7 @@ async fn a_scrape_between_two_updates_of_the_gauges_does_not_pair_the_new_term_w
     };
     assert_eq!(scrape().await, "4 1 1 1 0 1 0");
     {
-        let mut status = server.replica.status.write().unwrap();
+        let mut status = server.replica.status.write();
         status.term = Term(5);
         status.role = RoleName::Follower;
         status.leader = Some(NodeId(2));

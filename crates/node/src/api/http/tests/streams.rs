@@ -34,11 +34,11 @@ impl TestServer {
 
     pub(in crate::api) fn lose_leader(&self) {
         self.service.establish();
-        self.replica.status.write().unwrap().leader = None;
+        self.replica.status.write().leader = None;
     }
 
     fn regain_leader(&self) {
-        self.replica.status.write().unwrap().leader = Some(NodeId(1));
+        self.replica.status.write().leader = Some(NodeId(1));
     }
 
     /// Sends a request. `line` may be followed by headers.

@@ -29,7 +29,7 @@ impl AuditedServer {
     /// The lines since the last call.
     fn lines(&self) -> Vec<Value> {
         self.server.service.audit_log().flush(Duration::from_mins(1));
-        let text = String::from_utf8(std::mem::take(&mut self.file.0.lock().unwrap())).unwrap();
+        let text = String::from_utf8(std::mem::take(&mut self.file.0.lock())).unwrap();
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
@@ -146,7 +146,7 @@ async fn a_guess_is_audited_although_its_client_leaves() {
     let audited = AuditedServer::start().await;
     audited.lines();
     // Without a quorum, nothing waits before the password is looked at.
-    audited.server.replica.status.write().unwrap().has_quorum = false;
+    audited.server.replica.status.write().has_quorum = false;
     let (permit, password) = (crate::service::Permit::default(), kuberaft_types::Password::new("wrong"));
     let deadline = tokio::time::Instant::now() + Duration::from_hours(1);
     assert_eq!(audited.server.service.access.login(&permit, "a", &password, deadline).now_or_never(), None);

@@ -1,7 +1,6 @@
 //! Users on the native API: passwords, tokens, revocations, quotas, declarations and the audit log.
 
 use std::io;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use kuberaft_core::kv::access::{ACCESS_LEVEL, LOGOUT_LEVEL};
 use kuberaft_platform::metrics::Metrics;
 use kuberaft_runtime::driver::Configuration;
 use kuberaft_types::{Condition, Password};
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::*;
@@ -40,7 +40,7 @@ impl TestServer {
         auth(&mut settings);
         let server =
             Self::start_with(TestSettings { auth: settings, audit, ..TestSettings::default() }).await;
-        let mut status = server.replica.status.write().unwrap();
+        let mut status = server.replica.status.write();
         status.configuration =
             Arc::new(Configuration { feature_level: ACCESS_LEVEL, ..(*status.configuration).clone() });
         drop(status);
@@ -168,7 +168,7 @@ async fn a_logout_ends_the_watches_of_its_token_once_all_members_understand_it()
     let early = server.call("POST", "/v1/auth/logout", &[&bearer], b"").await;
     assert!(String::from_utf8_lossy(&early.body).contains("finalize-upgrade"), "{}", early.status);
 
-    Arc::make_mut(&mut server.replica.status.write().unwrap().configuration).feature_level = LOGOUT_LEVEL;
+    Arc::make_mut(&mut server.replica.status.write().configuration).feature_level = LOGOUT_LEVEL;
     let mut watch = server.anonymous().with_token(token).watch(b"a/", None);
     let log_out = async {
         server.has_watchers(1).await;
@@ -260,7 +260,7 @@ pub(super) struct SharedFile(pub(super) Arc<Mutex<Vec<u8>>>);
 
 impl io::Write for SharedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        io::Write::write(&mut *self.0.lock().unwrap(), bytes)
+        io::Write::write(&mut *self.0.lock(), bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -293,7 +293,7 @@ async fn each_audit_level_adds_its_requests_and_none_shows_a_value_or_a_credenti
         let token = server.token_of("a").await;
         server.anonymous().with_token(token.clone()).get(b"a/k", Consistency::Stale).await.unwrap();
         server.service.audit_log().flush(Duration::from_mins(1));
-        let text = String::from_utf8(file.0.lock().unwrap().clone()).unwrap();
+        let text = String::from_utf8(file.0.lock().clone()).unwrap();
         let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         let text_of = |line: &Value, field: &str| line[field].as_str().unwrap().replace("%2F", "/");
         let brief =

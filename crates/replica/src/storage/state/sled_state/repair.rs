@@ -4,10 +4,10 @@
 //! what a start does, on a copy.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use kuberaft_core::health::RepairKind;
 use kuberaft_core::supervisor::DiskBudget;
+use parking_lot::Mutex;
 
 use super::SledStore;
 use crate::storage::StorageError;
@@ -104,7 +104,7 @@ pub fn with_sled<S: CheckpointStore, T>(
     state: &Mutex<S>,
     work: impl FnOnce(&mut SledStore) -> T,
 ) -> Option<T> {
-    state.lock().unwrap_or_else(PoisonError::into_inner).as_sled().map(work)
+    state.lock().as_sled().map(work)
 }
 
 /// Verifies a part as it is on the disk, and gives it up if a start would not find in it what was written.

@@ -2,7 +2,8 @@
 
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::*;
 use crate::storage::state::{SledPart, scrub_sled};
@@ -11,19 +12,19 @@ use crate::storage::state::{SledPart, scrub_sled};
 fn checkpoints_during_a_scrub_are_no_damage() {
     let directory = temporary();
     let state = Mutex::new(open(directory.path()));
-    state.lock().unwrap().set_disk_limits(0, 1 << 20);
-    commit(&mut state.lock().unwrap(), 1..=30_000);
+    state.lock().set_disk_limits(0, 1 << 20);
+    commit(&mut state.lock(), 1..=30_000);
     let mut next = 30_001;
     let mut write = |_| {
         // Each write gives the scrub more to copy, so large ones without end would take minutes.
         let last = next + if next < 60_000 { 2_999 } else { 9 };
-        commit(&mut state.lock().unwrap(), next..=last);
+        commit(&mut state.lock(), next..=last);
         next = last + 1;
         ControlFlow::Continue(())
     };
     scrub_sled(&state, SledPart::Generation, &mut write).unwrap();
     assert!(next > 60_000);
-    assert_eq!(state.lock().unwrap().damage(), (false, 0));
+    assert_eq!(state.lock().damage(), (false, 0));
 }
 
 #[test]
@@ -38,7 +39,7 @@ fn both_directories_are_written_again_from_memory() {
 
         let state = Mutex::new(state);
         scrub_sled(&state, part, &mut |_| ControlFlow::Continue(())).unwrap();
-        let mut state = state.into_inner().unwrap();
+        let mut state = state.into_inner();
         assert_eq!(state.damage(), (true, 0), "{name}");
         state.repair().unwrap();
         if state.needs_rewrite(StoredBytes(u64::MAX / 1024)).unwrap() {

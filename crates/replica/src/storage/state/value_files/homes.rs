@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kuberaft_core::kv::{NOWHERE, ValueCache, ValueError, ValueFault, ValueHome, ValueSource};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::storage::files::{File, Files};
 
@@ -102,7 +103,7 @@ impl<F: Files> SharedFile<F> {
 
 impl<F: Files> FileSource<F> {
     fn reach(&self) -> MutexGuard<'_, FileReach<F::File>> {
-        self.reach.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reach.lock()
     }
 
     fn is_named(&self) -> bool {

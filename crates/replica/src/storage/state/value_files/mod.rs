@@ -29,8 +29,8 @@ mod survey;
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use check::FileCheck;
 pub use collection::{Collection, CollectionPiece};
@@ -38,6 +38,7 @@ pub use collection::{Collection, CollectionPiece};
 pub(super) use group::decode_index;
 use kuberaft_core::kv::{Caching, Row, ValueCache, ValueHome, load_rows};
 use kuberaft_types::RowRevision;
+use parking_lot::{Mutex, MutexGuard};
 pub use plan::CollectionGoal;
 pub use reader::{Located, ValueReader};
 use serde::{Deserialize, Serialize};
@@ -82,7 +83,7 @@ impl<F: Files> ValueDirectory<F> {
     }
 
     fn homes(&self) -> MutexGuard<'_, homes::Homes<F>> {
-        self.homes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.homes.lock()
     }
 
     fn home(&self, number: u64) -> Option<Arc<ValueHome>> {

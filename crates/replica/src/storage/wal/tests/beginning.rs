@@ -255,9 +255,9 @@ fn a_flipped_bit_in_a_compacted_log_or_a_new_one_is_found_or_harmless() {
 #[test]
 fn a_failed_compaction_or_new_beginning_poisons() {
     let (files, mut wal, _) = long();
-    files.0.lock().unwrap().fail_sync = true;
+    files.0.lock().fail_sync = true;
     assert!(matches!(wal.reset(position(50, 9), voted(9, 2)), Err(StorageError::Disk { .. })));
-    files.0.lock().unwrap().fail_sync = false;
+    files.0.lock().fail_sync = false;
     assert!(matches!(wal.compact(LogIndex(8)), Err(StorageError::Poisoned)));
     assert!(matches!(wal.reset(position(50, 9), voted(9, 2)), Err(StorageError::Poisoned)));
     assert_eq!(all(&open(&files).unwrap().0).len(), 12);
@@ -270,7 +270,7 @@ fn a_full_disk_without_room_for_a_segment_lets_the_log_begin_in_a_small_one() {
     let options = Options { segment_bytes: 2 << 20, ..SEGMENT };
     let first = append(1, None, vec![configuration(1, 1)]);
     let mut wal = Wal::create(files.clone(), &directory(), OWNER, options, Some(&first)).unwrap();
-    files.0.lock().unwrap().bytes_max = Some(2 << 20);
+    files.0.lock().bytes_max = Some(2 << 20);
     wal.reset(position(50, 4), voted(7, 2)).unwrap();
     assert_eq!(wal.size_bytes(), 256 << 10);
     flush_each(&mut wal, &[append(8, None, vec![command(8, 51, 1000)])]);

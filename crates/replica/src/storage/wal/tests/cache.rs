@@ -12,7 +12,7 @@ fn the_previous_segment_is_evicted_as_the_active_one_fills() {
         flush_each(&mut wal, &[append(1, None, vec![command(1, index, 600 << 10)])]);
         wal.trim_cache();
     }
-    let disk = files.0.lock().unwrap();
+    let disk = files.0.lock();
     let place = |file| wal.segments.iter().position(|segment| Arc::ptr_eq(&disk.files[&segment.path], file));
     let evicted: Vec<_> =
         disk.evictions.iter().map(|(file, bytes)| (place(file).unwrap(), bytes >> 20)).collect();

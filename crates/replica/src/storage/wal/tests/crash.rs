@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kuberaft_raft::{Entry, HardState};
 use kuberaft_types::internal::Random;
 use kuberaft_types::{LogIndex, LogPosition, LogTime, NodeId, Term};
+use parking_lot::Mutex;
 
 use super::memory::{Content, DiskOperation, MemoryDisk, MemoryFiles, put};
 use super::{OWNER, all, append, command, directory, zeros};
@@ -100,7 +101,7 @@ fn image(journal: &[DiskOperation], block_bytes: usize, random: &mut Random) -> 
 /// Appends, truncates, compacts and restarts at random. Returns for each flush how much of the journal it had made, and
 /// the log then.
 fn work(files: &MemoryFiles, random: &mut Random) -> Vec<(usize, LogModel)> {
-    let journal_length = || files.0.lock().unwrap().journal.len();
+    let journal_length = || files.0.lock().journal.len();
     let mut wal = Wal::create(files.clone(), &directory(), OWNER, SMALL, None).unwrap();
     let mut model = LogModel::default();
     let mut flushed = vec![(journal_length(), model.clone())];
@@ -161,7 +162,7 @@ fn power_may_be_lost_at_any_moment() {
         let mut random = Random::from_seed(seed);
         let files = MemoryFiles::default();
         let flushed = work(&files, &mut random);
-        let journal = files.0.lock().unwrap().journal.clone();
+        let journal = files.0.lock().journal.clone();
         for cut in flushed[0].0..=journal.len() {
             let block_bytes = if random.below(2) == 0 { 4096 } else { 512 };
             let image = image(&journal[..cut], block_bytes, &mut random);

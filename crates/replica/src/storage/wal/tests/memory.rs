@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::directory;
 use crate::storage::files::{File, Files};
@@ -54,17 +56,17 @@ pub(super) struct MemoryFile {
 impl MemoryFiles {
     /// A disk of its own with the same content.
     pub(super) fn fork(&self) -> Self {
-        let disk = self.0.lock().unwrap();
+        let disk = self.0.lock();
         let files = disk
             .files
             .iter()
-            .map(|(path, content)| (path.clone(), Arc::new(Mutex::new(content.lock().unwrap().clone()))));
+            .map(|(path, content)| (path.clone(), Arc::new(Mutex::new(content.lock().clone()))));
         Self(Arc::new(Mutex::new(MemoryDisk { files: files.collect(), ..MemoryDisk::default() })))
     }
 
     fn interrupt(&self, path: &Path) {
         if path.ends_with("ready") {
-            let interruption = self.0.lock().unwrap().before_taking.take();
+            let interruption = self.0.lock().before_taking.take();
             if let Some(interruption) = interruption {
                 interruption();
             }
@@ -73,16 +75,16 @@ impl MemoryFiles {
 
     /// Writes and flushes so far.
     pub(super) fn counts(&self) -> (usize, usize) {
-        let disk = self.0.lock().unwrap();
+        let disk = self.0.lock();
         (disk.writes, disk.syncs)
     }
 
     pub(super) fn content(&self, name: &str) -> Vec<u8> {
-        self.0.lock().unwrap().files[&directory().join(name)].lock().unwrap().clone()
+        self.0.lock().files[&directory().join(name)].lock().clone()
     }
 
     pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
-        change(&mut self.0.lock().unwrap().files[&directory().join(name)].lock().unwrap());
+        change(&mut self.0.lock().files[&directory().join(name)].lock());
     }
 }
 
@@ -90,7 +92,7 @@ impl Files for MemoryFiles {
     type File = MemoryFile;
 
     fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
-        let disk = self.0.lock().unwrap();
+        let disk = self.0.lock();
         let within = disk.files.keys().filter(|path| path.parent() == Some(directory));
         Ok(within.map(|path| path.file_name().unwrap().to_string_lossy().into_owned()).collect())
     }
@@ -101,14 +103,14 @@ impl Files for MemoryFiles {
 
     fn create(&self, path: &Path) -> io::Result<MemoryFile> {
         let content = Content::default();
-        let mut disk = self.0.lock().unwrap();
+        let mut disk = self.0.lock();
         disk.files.insert(path.to_owned(), content.clone());
         disk.journal.push(DiskOperation::Create(path.to_owned(), content.clone()));
         Ok(MemoryFile { disk: self.0.clone(), content })
     }
 
     fn open(&self, path: &Path) -> io::Result<MemoryFile> {
-        let content = self.0.lock().unwrap().files.get(path).cloned().ok_or(io::ErrorKind::NotFound)?;
+        let content = self.0.lock().files.get(path).cloned().ok_or(io::ErrorKind::NotFound)?;
         Ok(MemoryFile { disk: self.0.clone(), content })
     }
 
@@ -118,7 +120,7 @@ impl Files for MemoryFiles {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.interrupt(from);
-        let mut disk = self.0.lock().unwrap();
+        let mut disk = self.0.lock();
         let content = disk.files.remove(from).ok_or(io::ErrorKind::NotFound)?;
         disk.files.insert(to.to_owned(), content);
         disk.journal.push(DiskOperation::Rename(from.to_owned(), to.to_owned()));
@@ -126,24 +128,24 @@ impl Files for MemoryFiles {
     }
 
     fn unlink(&self, path: &Path) -> io::Result<()> {
-        let mut disk = self.0.lock().unwrap();
+        let mut disk = self.0.lock();
         disk.journal.push(DiskOperation::Unlink(path.to_owned()));
         disk.files.remove(path).map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn sync_directory(&self, _directory: &Path) -> io::Result<()> {
-        self.0.lock().unwrap().journal.push(DiskOperation::SyncDirectory);
+        self.0.lock().journal.push(DiskOperation::SyncDirectory);
         Ok(())
     }
 }
 
 impl File for MemoryFile {
     fn size_bytes(&self) -> io::Result<u64> {
-        Ok(self.content.lock().unwrap().len() as u64)
+        Ok(self.content.lock().len() as u64)
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let content = self.content.lock().unwrap();
+        let content = self.content.lock();
         let from = usize::try_from(offset).unwrap();
         let part = content.get(from..from + buffer.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
         buffer.copy_from_slice(part);
@@ -151,24 +153,24 @@ impl File for MemoryFile {
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        let mut disk = self.disk.lock().unwrap();
+        let mut disk = self.disk.lock();
         disk.writes += 1;
         if disk.fail_write {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let from = usize::try_from(offset).unwrap();
-        let growth = (from + data.len()).saturating_sub(self.content.lock().unwrap().len());
-        let taken = || disk.files.values().map(|content| content.lock().unwrap().len()).sum::<usize>();
+        let growth = (from + data.len()).saturating_sub(self.content.lock().len());
+        let taken = || disk.files.values().map(|content| content.lock().len()).sum::<usize>();
         if growth > 0 && disk.bytes_max.is_some_and(|max| taken() + growth > max) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         disk.journal.push(DiskOperation::Write(self.content.clone(), from, data.to_vec()));
-        put(&mut self.content.lock().unwrap(), from, data);
+        put(&mut self.content.lock(), from, data);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut disk = self.disk.lock().unwrap();
+        let mut disk = self.disk.lock();
         disk.syncs += 1;
         if disk.fail_sync {
             return Err(io::Error::other("input/output error"));
@@ -178,7 +180,7 @@ impl File for MemoryFile {
     }
 
     fn forget_cached_before(&self, bytes: u64) {
-        self.disk.lock().unwrap().evictions.push((self.content.clone(), bytes));
+        self.disk.lock().evictions.push((self.content.clone(), bytes));
     }
 }
 

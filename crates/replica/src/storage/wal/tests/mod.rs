@@ -143,7 +143,7 @@ fn appends_of_one_group_are_one_write_and_one_flush() {
     let after = files.counts();
     assert_eq!(after, (before.0 + 1, before.1 + 1));
     assert_eq!(wal.flush().unwrap(), FlushStats::default(), "nothing waits");
-    assert_eq!(files.0.lock().unwrap().syncs, after.1);
+    assert_eq!(files.0.lock().syncs, after.1);
     let expected = [configuration(1, 1), command(3, 2, 30), command(3, 3, 30)];
     assert_eq!(all(&wal), expected);
     assert_eq!(all(&open(&files).unwrap().0), expected);
@@ -202,9 +202,9 @@ fn a_prepared_segment_is_taken() {
     flush_each(&mut wal, &[append(1, None, vec![command(1, 2, 8000)])]);
     wal.take_preparation().expect("a quarter is used").run().unwrap();
     assert!(wal.take_preparation().is_none(), "once a segment");
-    let writes = files.0.lock().unwrap().writes;
+    let writes = files.0.lock().writes;
     flush_each(&mut wal, &[append(1, None, vec![command(1, 3, 16_000)])]);
-    assert_eq!(files.0.lock().unwrap().writes, writes + 2, "header and record");
+    assert_eq!(files.0.lock().writes, writes + 2, "header and record");
     assert_eq!(all(&open(&files).unwrap().0).len(), 3);
 }
 
@@ -232,7 +232,7 @@ fn a_full_disk_without_room_for_a_segment_gets_a_small_one() {
     let first = append(1, None, vec![configuration(1, 1)]);
     let mut wal = Wal::create(files.clone(), &directory(), OWNER, options, Some(&first)).unwrap();
     // The first one, a whole one and three small ones.
-    files.0.lock().unwrap().bytes_max = Some(4 << 20);
+    files.0.lock().bytes_max = Some(4 << 20);
     flush_each(&mut wal, &[append(1, None, vec![command(1, 2, 2_000_000)])]);
     for index in 3..6 {
         flush_each(&mut wal, &[append(index, None, vec![command(index, index, 200_000)])]);
@@ -253,11 +253,11 @@ fn a_restart_keeps_the_segment_that_is_ready() {
     flush_each(&mut wal, &[append(1, None, vec![command(1, 2, 8000)])]);
     wal.take_preparation().unwrap().run().unwrap();
     let (mut wal, _) = open(&files).unwrap();
-    let writes = files.0.lock().unwrap().writes;
+    let writes = files.0.lock().writes;
     wal.take_preparation().expect("a quarter is used").run().unwrap();
-    assert_eq!(files.0.lock().unwrap().writes, writes, "it is there already");
+    assert_eq!(files.0.lock().writes, writes, "it is there already");
     flush_each(&mut wal, &[append(1, None, vec![command(1, 3, 16_000)])]);
-    assert_eq!(files.0.lock().unwrap().writes, writes + 2, "header and record");
+    assert_eq!(files.0.lock().writes, writes + 2, "header and record");
 }
 
 #[test]
@@ -274,11 +274,11 @@ fn a_late_preparation_does_no_harm() {
     flush(&mut wal);
     let in_time = wal.take_preparation().unwrap();
     in_time.run().unwrap();
-    files.0.lock().unwrap().before_taking = Some(Box::new(move || late.run().unwrap()));
+    files.0.lock().before_taking = Some(Box::new(move || late.run().unwrap()));
     for _ in 0..4 {
         flush(&mut wal);
     }
-    assert!(files.0.lock().unwrap().before_taking.is_none());
+    assert!(files.0.lock().before_taking.is_none());
     assert_eq!(all(&open(&files).unwrap().0), all(&wal));
 }
 
@@ -339,7 +339,7 @@ fn the_cutting_itself_may_be_cut_short_at_any_byte() {
         torn.change(&name, |content| content[range.end - 1] = 0);
         let opened = torn.fork();
         drop(open(&opened).unwrap());
-        let journal = opened.0.lock().unwrap().journal.clone();
+        let journal = opened.0.lock().journal.clone();
         let writes = journal.iter().filter_map(|operation| match operation {
             memory::DiskOperation::Write(_, at, data) => Some((*at, data)),
             _ => None,
@@ -511,12 +511,12 @@ fn after_a_failed_write_or_flush_nothing_more_is_tried() {
         let (files, entries) = mixed();
         let (mut wal, _) = open(&files).unwrap();
         wal.append(&append(9, None, vec![command(9, 10, 10)]));
-        files.0.lock().unwrap().fail_write = fail_write;
-        files.0.lock().unwrap().fail_sync = !fail_write;
+        files.0.lock().fail_write = fail_write;
+        files.0.lock().fail_sync = !fail_write;
         let error = wal.flush().unwrap_err();
         assert!(matches!(error, StorageError::Disk { .. }) && error.exit_code() == 4, "{error}");
-        files.0.lock().unwrap().fail_write = false;
-        files.0.lock().unwrap().fail_sync = false;
+        files.0.lock().fail_write = false;
+        files.0.lock().fail_sync = false;
         let counts = files.counts();
         assert!(matches!(wal.flush(), Err(StorageError::Poisoned)));
         assert!(matches!(wal.read(LogIndex(1), LogIndex(1), 1), Err(StorageError::Poisoned)));

@@ -75,9 +75,9 @@ fn a_new_segment_costs_the_write_path_no_further_flush() {
     let (mut wal, _) = open(&files).unwrap();
     flush_each(&mut wal, &[append(1, None, vec![command(1, 7, 9000)])]);
     wal.take_preparation().unwrap().run().unwrap();
-    let before = files.0.lock().unwrap().journal.len();
+    let before = files.0.lock().journal.len();
     flush_each(&mut wal, &[append(1, None, vec![command(1, 8, 9000)])]);
-    let disk = files.0.lock().unwrap();
+    let disk = files.0.lock();
     let flushes = disk.journal[before..].iter().filter(|operation| {
         matches!(operation, memory::DiskOperation::Sync(_) | memory::DiskOperation::SyncDirectory)
     });
