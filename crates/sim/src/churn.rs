@@ -24,6 +24,7 @@ use crate::files::SimFiles;
 use crate::founding::{IDS, SimDirectory};
 use crate::node::{MachineState, Tokens};
 use crate::state::SharedStateDisk;
+use crate::stream::Stream;
 use crate::trace::Happening;
 
 /// How long an administrator waits, in milliseconds.
@@ -300,7 +301,7 @@ impl Cluster {
             machine.id = NodeId(machine.id.0 + IDS);
         }
         let id = machine.id;
-        let files = SimFiles::new(SimDisk::new(Random::new(seed, 0), self.setup.disk));
+        let files = SimFiles::new(SimDisk::new(Stream::SpareDisk.of(seed), self.setup.disk));
         let owner = Owner { node_id: id, cluster_id: CLUSTER };
         let log = Wal::create(files.clone(), Path::new(DIRECTORY), owner, options(&self.setup), None);
         drop(log.expect("a new disk takes a new log"));

@@ -32,6 +32,7 @@ use crate::repair::ClusterRepairs;
 use crate::rollback::Rollbacks;
 use crate::setup::Setup;
 use crate::state::SharedStateDisk;
+use crate::stream::Stream;
 use crate::supervision::ClusterSupervision;
 use crate::trace::{Happening, Trace};
 use crate::watchers::SimWatchers;
@@ -108,18 +109,18 @@ impl Cluster {
             founding_record(&Configuration { feature_level, ..founders(&ids[..setup.voters], &setup) })
         });
         let machines = ids.iter().map(|id| new_machine(*id, &setup, first.as_ref())).collect();
-        let churn = Churn::new(Random::new(seed, 9), setup.churn);
+        let churn = Churn::new(Stream::Churn.of(seed), setup.churn);
         let mut cluster = Self {
             now: Instant(0),
             agenda: Agenda::default(),
             machines,
-            network: Network::new(setup.nodes, Random::new(seed, 2), setup.network),
-            clients: Clients::new(setup.clients, setup.workload, Random::new(seed, 3)),
-            watchers: SimWatchers::new(setup.watchers, Random::new(seed, 60)),
+            network: Network::new(setup.nodes, Stream::Network.of(seed), setup.network),
+            clients: Clients::new(setup.clients, setup.workload, Stream::Clients.of(seed)),
+            watchers: SimWatchers::new(setup.watchers, Stream::Watchers.of(seed)),
             invariants: Invariants::new(ids, first.as_ref()).at_level(feature_level),
             trace: Trace::default(),
-            random: Random::new(seed, 4),
-            access_random: Random::new(seed, 71),
+            random: Stream::Cluster.of(seed),
+            access_random: Stream::Access.of(seed),
             violation: None,
             founding: Founding::new(setup.nodes),
             churn,
@@ -442,8 +443,8 @@ fn founders(ids: &[NodeId], setup: &Setup) -> Configuration {
 
 /// With a log that holds `first`, or an empty directory.
 fn new_machine(id: NodeId, setup: &Setup, first: Option<&AppendEntries>) -> Machine {
-    let mut random = Random::new(setup.seed, 16 + id.0);
-    let files = SimFiles::new(SimDisk::new(Random::new(setup.seed, 32 + id.0), setup.disk));
+    let mut random = Stream::Machines.nth(setup.seed, id.0 - 1);
+    let files = SimFiles::new(SimDisk::new(Stream::Disks.nth(setup.seed, id.0 - 1), setup.disk));
     let is_spare = id.0 > setup.voters as u64;
     let first = first.filter(|_| !is_spare);
     if first.is_some() {

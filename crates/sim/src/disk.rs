@@ -494,12 +494,13 @@ fn put_some(content: &mut Vec<u8>, offset: usize, data: &[u8], share: u32, rando
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stream::Stream;
 
     const DATA: [u8; 3 * BLOCK_BYTES] = [7; 3 * BLOCK_BYTES];
 
     /// A disk with a durable file of zeros, and the file.
     fn disk(seed: u64) -> (SimDisk, usize) {
-        let mut disk = SimDisk::new(Random::new(seed, 0), DiskTraits::default());
+        let mut disk = SimDisk::new(Stream::SpareDisk.of(seed), DiskTraits::default());
         let file = disk.create(Path::new("/log")).unwrap();
         disk.write(file, &[0; DATA.len()], 0).unwrap();
         disk.sync(file).unwrap();

@@ -24,6 +24,7 @@ use crate::cluster::{Cluster, DIRECTORY, options};
 use crate::disk::{Crash, SimDisk};
 use crate::files::SimFiles;
 use crate::network::Fate;
+use crate::stream::Stream;
 use crate::trace::Happening;
 
 /// How long answers and invitations are waited for, in microseconds.
@@ -156,7 +157,7 @@ impl Cluster {
 
     /// Lets all nodes start with empty directories, some of which are emptied again.
     pub(super) fn begin_founding(&mut self) {
-        if Random::new(self.setup.seed, 14).chance(400) {
+        if Stream::Latch.of(self.setup.seed).chance(400) {
             self.founding.latch = Some(Latch::Empty);
         }
         // In Kubernetes, all read the same list.

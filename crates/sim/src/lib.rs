@@ -51,6 +51,7 @@ pub mod setup;
 mod snapshots;
 mod space;
 mod state;
+mod stream;
 mod supervision;
 mod tenants;
 pub mod trace;

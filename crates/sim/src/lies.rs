@@ -8,6 +8,8 @@ use kuberaft_raft::{Append, Message, Payload, Promise, Signal};
 use kuberaft_types::LogPosition;
 use kuberaft_types::internal::Random;
 
+use crate::stream::Stream;
+
 /// Further than anything in a run, and nearer than what is refused for its size alone.
 const FAR: u64 = 1 << 20;
 
@@ -115,7 +117,7 @@ impl Lie {
     /// What the seed says.
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        let mut random = Random::new(seed, 14);
+        let mut random = Stream::Lie.of(seed);
         let bend = random.pick(&[Bend::Lower, Bend::Next, Bend::Far]);
         let lies: [fn(Bend) -> Self; 37] = [
             Self::PreVoteTerm,
@@ -344,7 +346,7 @@ impl Eq for WireCodec {}
 impl Liar {
     /// Some node of a seed, which tells one kind of lie.
     pub(super) fn of(seed: u64, nodes: usize, wire: WireCodec) -> Self {
-        let mut random = Random::new(seed, 15);
+        let mut random = Stream::Liar.of(seed);
         let (node, chance) = (random.index(nodes), random.pick(&[2, 20, 200]));
         Self { node, lie: Lie::of(seed), chance, random, wire }
     }

@@ -2,10 +2,10 @@
 //! one direction only and stay so.
 
 use kuberaft_core::consensus::raft_settings;
-use kuberaft_types::internal::Random;
 
 use crate::network::NetworkTraits;
 use crate::setup::Setup;
+use crate::stream::Stream;
 
 /// The network of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +45,7 @@ impl Mix {
     #[must_use]
     pub fn of(seed: u64) -> Self {
         // From a stream of its own, so that the rest of a seed stays as it was.
-        let mut random = Random::new(seed, 13);
+        let mut random = Stream::Mix.of(seed);
         if random.chance(500) { Self::Usual } else { random.pick(&Self::ALL[1..]).0 }
     }
 

@@ -11,6 +11,7 @@ use kuberaft_types::internal::Random;
 
 use crate::disk::DiskTraits;
 use crate::network::NetworkTraits;
+use crate::stream::Stream;
 use crate::tenants::has_tenants;
 use crate::workload::{CROWDED_LEASES, ClientWorkload};
 
@@ -77,7 +78,7 @@ pub struct Setup {
 
 /// [`ClientWorkload::leases`] of a seed.
 fn lease_share(seed: u64) -> u32 {
-    Random::new(seed, 62).pick(&[0, if has_tenants(seed) { CROWDED_LEASES } else { 100 }, 300])
+    Stream::Leases.of(seed).pick(&[0, if has_tenants(seed) { CROWDED_LEASES } else { 100 }, 300])
 }
 
 /// Failures that the operating system reports to a node.
@@ -96,7 +97,7 @@ impl Setup {
     pub(super) fn feature_level(&self) -> FeatureLevel {
         if let Some(level) = self.level {
             level
-        } else if !self.founds && Random::new(self.seed, 72).chance(500) {
+        } else if !self.founds && Stream::Level.of(self.seed).chance(500) {
             kuberaft_core::consensus::FEATURE_LEVEL
         } else if self.has_tenants {
             ACCESS_LEVEL
@@ -169,9 +170,9 @@ impl Setup {
     /// What the seed says.
     #[must_use]
     pub fn from_seed(seed: u64, nodes: usize) -> Self {
-        let mut random = Random::new(seed, 1);
+        let mut random = Stream::Setup.of(seed);
         let random = &mut random;
-        let more = &mut Random::new(seed, 61);
+        let more = &mut Stream::Workload.of(seed);
         let workload = ClientWorkload {
             keys: random.between(1, 12),
             think: random.pick(&[5_000, 20_000, 50_000, 100_000]),
@@ -203,20 +204,21 @@ impl Setup {
             told: random.pick(&[0, 500, 1000]),
         };
         // From streams of their own, so that the rest of a seed stays as it was.
-        let founds = nodes > 1 && Random::new(seed, 7).chance(300) && !has_tenants(seed);
-        let members = draw_members(&mut Random::new(seed, 8), nodes, founds);
+        let founds = nodes > 1 && Stream::Founding.of(seed).chance(300) && !has_tenants(seed);
+        let members = draw_members(&mut Stream::Members.of(seed), nodes, founds);
         let clients = random.index(6) + 1;
         let mut raft = draw_raft(random);
-        draw_snapshots(&mut Random::new(seed, 10), &mut raft);
-        raft.state_check_interval = Duration::from_millis(Random::new(seed, 13).pick(&[50, 300, 1000]));
+        draw_snapshots(&mut Stream::Snapshots.of(seed), &mut raft);
+        raft.state_check_interval =
+            Duration::from_millis(Stream::StateChecks.of(seed).pick(&[50, 300, 1000]));
         Self {
             clients,
             watchers: more.pick(&[0, 1, 4]),
             // As far apart as leases bear.
             paces: raft.lease_reads.then_some([953_000, 1_000_000, 1_047_000]),
             raft,
-            checkpoint_micros: Random::new(seed, 12).pick(&[20_000, 20_000, 500_000]),
-            chunk_bytes: Random::new(seed, 11).pick(&[1000, 10_000, 256 << 10]),
+            checkpoint_micros: Stream::CheckpointTime.of(seed).pick(&[20_000, 20_000, 500_000]),
+            chunk_bytes: Stream::ChunkSize.of(seed).pick(&[1000, 10_000, 256 << 10]),
             segment_bytes: random.pick(&[16 << 10, 64 << 10, 256 << 10]),
             disk,
             network,
@@ -224,7 +226,7 @@ impl Setup {
             message_queue: random.pick(&[8, 64, 4096]),
             request_queue: random.pick(&[2, 64, 16_384]),
             // Few, so that they run out in many seeds.
-            credits: Credits { log: Random::new(seed, 15).pick(&[32, 32, 1024]), ..Credits::default() },
+            credits: Credits { log: Stream::Credits.of(seed).pick(&[32, 32, 1024]), ..Credits::default() },
             checkpoint_interval: random.pick(&[50_000, 1_000_000, 10_000_000]),
             wake_micros: random.pick(&[5, 30, 300]),
             restart_micros: Some(random.pick(&[100_000, 1_000_000, 5_000_000])),
@@ -232,12 +234,12 @@ impl Setup {
             has_tenants: has_tenants(seed),
             compresses: true,
             failures: SystemFailures {
-                refuses_connections: Random::new(seed, 81).chance(500),
-                fails_reads: Random::new(seed, 82).chance(200),
+                refuses_connections: Stream::RefusedConnections.of(seed).chance(500),
+                fails_reads: Stream::FailedReads.of(seed).chance(200),
                 damages_files: false,
             },
             // Somewhat more than the largest keys take, so that history does not fit in, and no put is refused.
-            quota_bytes: Random::new(seed, 16).chance(300).then_some(keys_bytes_max(&workload)),
+            quota_bytes: Stream::Quota.of(seed).chance(300).then_some(keys_bytes_max(&workload)),
             voters: members.voters,
             churn: members.churn,
             ..Self::calm(seed, members.nodes)

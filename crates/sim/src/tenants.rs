@@ -11,6 +11,7 @@ use kuberaft_types::internal::Random;
 use crate::agenda::SimEvent;
 use crate::clients::{ClientCall, Token};
 use crate::cluster::Cluster;
+use crate::stream::Stream;
 
 /// Each has a role of the same name.
 const USERS: [&str; 3] = ["a", "b", "c"];
@@ -22,7 +23,7 @@ const COMPRESSED_BYTES_MIN: usize = 64;
 
 /// Whether the clients of this seed are tenants.
 pub(super) fn has_tenants(seed: u64) -> bool {
-    Random::new(seed, 70).chance(333)
+    Stream::Tenants.of(seed).chance(333)
 }
 
 /// The user of a client or a watcher. Every sixth has no credentials.

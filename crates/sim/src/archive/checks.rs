@@ -19,6 +19,7 @@ use super::process::ArchiverStatus;
 use super::store::SimStore;
 use super::world::{World, true_time, wall_at};
 use crate::invariants::{Broken, CheckResult};
+use crate::stream::Stream;
 
 pub(super) struct Checker {
     world: Rc<World>,
@@ -52,7 +53,7 @@ impl Checker {
         Self {
             store: SimStore::new(&world, true),
             world,
-            random: Random::new(seed, 205),
+            random: Stream::ArchiveChecks.of(seed),
             promised: Vec::new(),
             restores: 0,
         }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use kuberaft_backup::{ArchiveBug, ArchiveSchedule};
 use kuberaft_types::Instant;
-use kuberaft_types::internal::Random;
 
 use self::ArchiveFault as F;
 use super::Runner;
+use crate::stream::Stream;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ArchiveFault {
@@ -55,7 +55,7 @@ pub(super) struct ArchiveSetup {
 
 impl ArchiveSetup {
     pub(super) fn from_seed(seed: u64, bug: Option<ArchiveBug>) -> Self {
-        let mut random = Random::new(seed, 200);
+        let mut random = Stream::ArchiveFaults.of(seed);
         let logs_times = random.chance(900);
         // Each seed has only some kinds, because every kind weakens a check: damage excuses a failed restore, for example.
         let usual = [

@@ -20,6 +20,7 @@ use crate::faults::Faults;
 use crate::invariants::Broken;
 use crate::run::RunPlan;
 use crate::setup::Setup;
+use crate::stream::Stream;
 
 pub(super) const FRAME_MICROS: u64 = 50_000;
 
@@ -84,7 +85,7 @@ struct Start {
 
 /// Records the histories of a plan.
 pub(super) fn record_all(plan: &RunPlan, setup: &ArchiveSetup) -> Vec<History> {
-    let mut random = Random::new(plan.seed, 203);
+    let mut random = Stream::ArchiveSetup.of(plan.seed);
     let total = Instant(0).after(plan.time).0 / FRAME_MICROS + 1;
     let turns: Vec<_> = [ArchiveFault::Rollback, ArchiveFault::Rollback, ArchiveFault::Restore]
         .into_iter()
@@ -146,7 +147,7 @@ impl<'a> Recorder<'a> {
         make.workload.think = make.workload.think.max(80_000);
         make.workload.leases = make.workload.leases.min(100);
         make.workload.value_bytes = make.workload.value_bytes.min(1_024);
-        make.level = Some(match (setup.logs_times, Random::new(seed, 73).chance(500)) {
+        make.level = Some(match (setup.logs_times, Stream::ArchiveLevel.of(seed).chance(500)) {
             (true, true) => COMPRESSION_LEVEL,
             (true, false) => TIME_LEVEL,
             (false, _) => RELEASE_LEVEL,
@@ -158,7 +159,7 @@ impl<'a> Recorder<'a> {
             clock_days: vec![0; cluster.machines.len()],
             cluster,
             faults: Faults::new(seed, plan.without.clone()),
-            random: Random::new(seed, 204),
+            random: Stream::ArchiveHistory.of(seed),
             apply: Apply::new(SharedStore::default(), PendingLoads::default(), &Checkpoint::default()),
             history: History {
                 cluster_id,
@@ -198,7 +199,7 @@ impl<'a> Recorder<'a> {
     fn restart(&mut self, start: Start) {
         self.history.begins = Instant(start.world * FRAME_MICROS);
         self.history.frames.clear();
-        self.cluster.random = Random::new(self.cluster.setup.seed, 1_000 + start.world);
+        self.cluster.random = Stream::RestoredClusters.nth(self.cluster.setup.seed, start.world);
         for node in (0..self.clock_days.len()).filter(|_| start.own > 0) {
             self.cluster.crash(node, Crash::PowerLost, "is put back");
             self.cluster.restart(node);

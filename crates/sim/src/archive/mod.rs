@@ -27,6 +27,7 @@ use self::process::ArchiverProcess;
 use self::world::World;
 use crate::invariants::{Broken, CheckResult};
 use crate::run::{RunFailure, RunOutcome, RunPlan, panic_message};
+use crate::stream::Stream;
 
 /// The longest pause between two attempts at a base backup is a minute.
 const PATIENCE: Duration = Duration::from_mins(3);
@@ -43,7 +44,7 @@ fn run_with(plan: &RunPlan, bug: Option<ArchiveBug>, keep: bool) -> RunOutcome {
         checker: Checker::new(Rc::clone(&world), plan.seed),
         archivers: (0..world.setup.archivers).map(|_| None).collect(),
         world: Rc::clone(&world),
-        random: Random::new(plan.seed, 201),
+        random: Stream::Archive.of(plan.seed),
         faults: 0,
     };
     let ended = catch_unwind(AssertUnwindSafe(|| runner.run(plan.time)));

@@ -15,6 +15,7 @@ use super::history::{History, record_all};
 use super::store::StoreState;
 use crate::cluster::WALL_ORIGIN;
 use crate::run::RunPlan;
+use crate::stream::Stream;
 use crate::trace::{Happening, Trace};
 
 pub(super) const DAY_MICROS: u64 = 86_400_000_000;
@@ -50,7 +51,7 @@ impl World {
             setup,
             store: RefCell::default(),
             clock_days: Default::default(),
-            random: Random::new(plan.seed, 202).into(),
+            random: Stream::ArchiveWorld.of(plan.seed).into(),
             trace: RefCell::default(),
             now: Cell::default(),
             timers: RefCell::default(),

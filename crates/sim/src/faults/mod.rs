@@ -17,6 +17,7 @@ use crate::clients::ClientCall;
 use crate::cluster::Cluster;
 use crate::disk::Crash;
 use crate::snapshots::RESERVE_BYTES;
+use crate::stream::Stream;
 
 /// Something that goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,7 +135,7 @@ impl Faults {
     #[must_use]
     pub fn new(seed: u64, off: BTreeSet<FaultKind>) -> Self {
         let mut faults = Self {
-            random: Random::new(seed, 5),
+            random: Stream::Faults.of(seed),
             off,
             mix: Vec::new(),
             mean: 1,

@@ -18,6 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::invariants::Broken;
 use crate::run::RunPlan;
+use crate::stream::Stream;
 use crate::trace::{Happening, Trace};
 
 pub(super) const SOURCE_ID: ClusterId = ClusterId(1 << 40);
@@ -55,7 +56,7 @@ pub(super) struct World {
 
 impl SharedWorld {
     pub(super) fn new(plan: &RunPlan, bug: Option<FollowBug>, keep: bool) -> Self {
-        let mut random = Random::new(plan.seed, 301);
+        let mut random = Stream::Follow.of(plan.seed);
         let seed = seeded(Store::default().view(), SOURCE_ID, LogIndex(1)).expect("it has no users");
         let mut committed = Store::default();
         seed.state_records().for_each(|record| committed.load(record));

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::setup::Setup;
+use crate::stream::Stream;
 
 fn founds(seed: u64, nodes: usize) -> Cluster {
     Cluster::new(Setup { founds: true, restart_micros: Some(100_000), ..Setup::calm(seed, nodes) })
@@ -36,7 +37,7 @@ fn a_node_with_an_emptied_directory_is_outside_before_it_starts_again() {
 fn processes_may_end_between_any_two_steps() {
     for seed in 0..100 {
         let mut cluster = founds(seed, 3);
-        let mut random = Random::new(seed, 99);
+        let mut random = Stream::Test.of(seed);
         for _ in 0..20 {
             cluster.run_to(Instant(cluster.now().0 + random.around(20_000)));
             let crash = random.pick(&[Crash::Killed, Crash::PowerLost]);

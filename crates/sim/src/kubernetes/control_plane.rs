@@ -121,6 +121,8 @@ pub(crate) enum Deed {
     Crashed(usize),
     /// It has exited of its own accord, and was told to stop at this time.
     Exited(usize, Instant),
+    /// The leader has chosen this successor.
+    HandedOver(usize),
 }
 
 pub(crate) struct ControlPlane {

@@ -145,6 +145,7 @@ impl Cluster {
     }
 
     fn transfer(&mut self, node: usize, to: NodeId) {
+        self.kube_mut().deeds.push(Deed::HandedOver(Self::index_of(to)));
         self.process(node).requests.push_back(Request::Transfer {
             to: Some(to),
             timeout: CHANGE_TIMEOUT,

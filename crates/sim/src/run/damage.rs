@@ -12,7 +12,6 @@ use bytes::Bytes;
 use kuberaft_core::health::RepairKind;
 use kuberaft_core::kv::{Compare, CompareTarget, Keys, Relation, Txn};
 use kuberaft_plant::{Plant, Planted};
-use kuberaft_types::internal::Random;
 use kuberaft_types::{Condition, Instant};
 
 use super::mixed::MixedPhase;
@@ -26,6 +25,7 @@ use crate::invariants::{Broken, CheckResult};
 use crate::mix::Mix;
 use crate::repair::RepairCounts;
 use crate::setup::Setup;
+use crate::stream::Stream;
 use crate::supervision::Supervised;
 
 const EPISODES: usize = 2;
@@ -56,7 +56,7 @@ pub(super) fn run_with_repairs(
     let mut runner = Runner {
         cluster: Cluster::new(shape(plan)),
         faults: Faults::new(plan.seed, without),
-        random: Random::new(plan.seed, 94),
+        random: Stream::Damage.of(plan.seed),
         mix: Mix::Usual,
     };
     if keep {

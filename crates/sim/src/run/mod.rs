@@ -25,6 +25,7 @@ use crate::faults::{FaultKind, Faults};
 use crate::lies::{Liar, Lie, WireCodec};
 use crate::mix::Mix;
 use crate::setup::Setup;
+use crate::stream::Stream;
 use crate::trace::Happening;
 
 /// A node's assertion failed: it panicked.
@@ -119,7 +120,7 @@ fn run_phases(plan: &RunPlan, mut setup: Setup, sickness: Option<SickPhase>, kee
     let mut runner = Runner {
         cluster: Cluster::new(setup),
         faults: Faults::new(plan.seed, without),
-        random: Random::new(plan.seed, 6),
+        random: Stream::Runner.of(plan.seed),
         mix: plan.mix(),
     };
     if plan.mix() == Mix::Liar {
@@ -146,7 +147,9 @@ fn run_phases(plan: &RunPlan, mut setup: Setup, sickness: Option<SickPhase>, kee
 /// is one. A liar's promises prove nothing, and a planted bug is to be found without the help of the checks at a start.
 pub(super) fn has_rollbacks(plan: &RunPlan) -> bool {
     let is_honest = plan.mix() != Mix::Liar && plan.planted == Planted::NONE;
-    is_honest && !plan.without.contains(&FaultKind::PowerCut) && Random::new(plan.seed, 90).chance(200)
+    is_honest
+        && !plan.without.contains(&FaultKind::PowerCut)
+        && Stream::HasRollbacks.of(plan.seed).chance(200)
 }
 
 struct Runner {
@@ -160,7 +163,7 @@ impl Runner {
     fn suffer_faults(&mut self, time: Duration) {
         let end = Instant(0).after(time);
         // From a stream of its own, so that the other faults of a seed stay as they are.
-        let mut random = Random::new(self.cluster.setup().seed, 91);
+        let mut random = Stream::Rollbacks.of(self.cluster.setup().seed);
         let mut rollback_at = if self.cluster.rollbacks.is_on { Instant(random.below(300_000)) } else { end };
         while self.cluster.violation().is_none() && self.cluster.now() < end {
             let at = self.faults.next_at().min(rollback_at).min(end);

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use kuberaft_core::kv::Action;
 use kuberaft_plant::{Plant, Planted};
-use kuberaft_types::internal::Random;
 use kuberaft_types::{Instant, LeaseId};
 
 use super::mixed::MixedPhase;
@@ -20,6 +19,7 @@ use crate::health::{Affliction, Illness};
 use crate::invariants::{Broken, CheckResult};
 use crate::mix::Mix;
 use crate::setup::Setup;
+use crate::stream::Stream;
 
 const SERVICE_GAP_MAX: Duration = Duration::from_secs(5);
 /// For a stalled member to give up the leadership, and to become unready if it fails clients.
@@ -71,7 +71,7 @@ pub(super) struct SickPhase {
 
 impl SickPhase {
     fn draw(plan: &RunPlan) -> Self {
-        let random = &mut Random::new(plan.seed, 93);
+        let random = &mut Stream::Sickness.of(plan.seed);
         let illness = Illness::draw(random);
         let outbreak = match random.below(20) {
             0..6 => Outbreak::Leader(illness),

@@ -27,6 +27,7 @@ use crate::kubernetes::{ControlPlane, KUBE_TICK, PODS};
 use crate::mix::Mix;
 use crate::repair::RepairCounts;
 use crate::setup::Setup;
+use crate::stream::Stream;
 
 /// A release that keeps creating pods makes progress by the oracle's measure, so this catches one that goes round in circles.
 const LENGTH_MAX: Duration = Duration::from_mins(30);
@@ -42,7 +43,7 @@ const PLANTS: [Plant; 4] = [
 /// Runs the seed of `plan` on Kubernetes, and returns how often each thing has happened. The operator chooses the number of nodes.
 #[must_use]
 pub fn run_kubernetes(plan: &RunPlan, keep: bool) -> (RunOutcome, RepairCounts) {
-    run_release(plan, keep, ControlPlane::new(Random::new(plan.seed, 95)), operator::draw)
+    run_release(plan, keep, ControlPlane::new(Stream::ControlPlane.of(plan.seed)), operator::draw)
 }
 
 /// Returns whether a bug shows only in this run.
@@ -67,7 +68,7 @@ fn run_release(
     let mut runner = Runner {
         cluster: Cluster::new(shape(plan)),
         faults: Faults::new(plan.seed, plan.without.clone()),
-        random: Random::new(plan.seed, 96),
+        random: Stream::Operator.of(plan.seed),
         mix: Mix::Usual,
     };
     if keep {
@@ -103,7 +104,7 @@ fn shape(plan: &RunPlan) -> Setup {
     setup.checkpoint_interval = 5_000_000;
     setup.raft.heartbeat_interval = Duration::from_millis(200);
     setup.raft.election_timeout = Duration::from_millis(600);
-    setup.raft.trailing_entries = Random::new(plan.seed, 97).pick(&[5, 10_000]);
+    setup.raft.trailing_entries = Stream::TrailingEntries.of(plan.seed).pick(&[5, 10_000]);
     // The model of the store stays at the level of the founders.
     setup.raft.feature_level = setup.feature_level();
     setup.raft.rules = plan.planted.into();

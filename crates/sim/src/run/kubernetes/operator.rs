@@ -9,7 +9,9 @@ use kuberaft_types::internal::Random;
 
 use super::ReleaseRun;
 use crate::cluster::Cluster;
+use crate::health::{Affliction, Illness};
 use crate::kubernetes::{ControlPlane, HOSTS, PODS, SimTemplate, TemplateFlaw};
+use crate::snapshots::RESERVE_BYTES;
 
 /// The operator takes a volume away only once a lower count can no longer be acted on. No controller can close that race.
 pub(super) const COUNT_SETTLES: Duration = Duration::from_secs(3);
@@ -45,6 +47,10 @@ pub(super) enum Operation {
     StopApiServer(u64),
     /// No pod may be added to those that there are.
     Quota,
+    /// That of this pod, for so many seconds.
+    SlowDisk(usize, u64),
+    /// The same with a disk below its reserve.
+    FillDisk(usize, u64),
 
     // What follows from the others.
     DeletePodOfClaim(usize),
@@ -53,6 +59,7 @@ pub(super) enum Operation {
     PowerOn(usize),
     StartKubelet(usize),
     LiftPartition,
+    FreeDisk(usize),
 }
 
 pub(super) struct Operator {
@@ -220,8 +227,20 @@ impl ReleaseRun<'_> {
                 kube.stop_api_server(now.after(Duration::from_secs(seconds)));
             }
             Operation::Quota => kube.quota = kube.pod_count().max(1),
+            Operation::SlowDisk(pod, seconds) => self.slow_disk(pod, seconds),
+            Operation::FillDisk(pod, seconds) => {
+                self.cluster.set_free_bytes(pod, RESERVE_BYTES * 9 / 10);
+                self.plan(seconds, Operation::FreeDisk(pod));
+            }
+            Operation::FreeDisk(pod) => self.cluster.set_free_bytes(pod, u64::MAX),
             Operation::DeletePodOfClaim(_) | Operation::EvictFrom(_) => {}
         }
+    }
+
+    fn slow_disk(&mut self, pod: usize, seconds: u64) {
+        let until = self.cluster.now().after(Duration::from_secs(seconds));
+        let illness = Illness::SlowDisk { flush_ms: 300 };
+        self.cluster.afflict(pod, Affliction { illness, only_as_leader: false, until });
     }
 
     fn scale(&mut self, replicas: usize) {

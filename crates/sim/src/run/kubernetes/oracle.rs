@@ -7,6 +7,7 @@
 //! | the Service has an endpoint | while there is a quorum |
 //! | the leader's Service has one | while another voter's pod is ready |
 //! | a rollout keeps its pace | it replaces no working pod below the partition, and a template that crashes within `minReadySeconds` displaces one sound pod |
+//! | a successor is well | no hand-over goes to a sick member or a low disk while a healthy voter stays |
 //! | elections have a cause | each operation explains only a few |
 //! | the release reaches its wishes | and stays there, once they stop changing and nothing needs a person |
 //! | an Event names the way out | if something does, a member that runs names the pod and the command |
@@ -40,6 +41,8 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(45);
 const HELD_POD_PATIENCE: Duration = Duration::from_secs(30);
 /// A dead node has to be noticed first, and each new leader begins to count anew.
 const ADVICE_TIME_MAX: Duration = Duration::from_secs(70);
+/// The members have diagnosed a slow disk by then, and have heard of it again after a restart.
+const DIAGNOSIS_TIME: Duration = Duration::from_secs(30);
 /// Longer than a pause between two looks of the controller.
 const REST: Duration = Duration::from_secs(11);
 
@@ -49,6 +52,8 @@ pub(super) struct ReleaseWatch {
     staying_at: [Instant; PODS],
     /// When each was last without a process.
     down_at: [Instant; PODS],
+    /// When each was last neither sick nor low on disk space.
+    well_at: [Instant; PODS],
     /// When each was last not surplus.
     wanted_at: [Instant; PODS],
     /// When the Service last had an endpoint, or did not have to.
@@ -89,9 +94,12 @@ impl ReleaseRun<'_> {
             | Operation::StopKubelet(..)
             | Operation::PowerOff(..) => 2,
             // The partition may have kept the leader from going last, so the rest of the rollout needs a hand-over of its own.
-            Operation::LiftPartition => 1,
+            Operation::LiftPartition
+// A leader that is affected hands over.
+| Operation::SlowDisk(..) | Operation::FillDisk(..) => 1,
             Operation::StopApiServer(_)
             | Operation::Quota
+            | Operation::FreeDisk(_)
             | Operation::Partition(..)
             | Operation::StartKubelet(_)
             | Operation::DeletePodOfClaim(_)
@@ -116,6 +124,7 @@ impl ReleaseRun<'_> {
             match deed {
                 Deed::Crashed(node) => self.allow_elections(Operation::DeletePod(node)),
                 Deed::Replaced(node) => self.check_pace(node)?,
+                Deed::HandedOver(node) => self.check_successor(node)?,
                 Deed::Exited(..) => {}
             }
             self.check_deed(deed)?;
@@ -131,6 +140,9 @@ impl ReleaseRun<'_> {
             }
             if !cluster.is_running(node) {
                 self.watch.down_at[node] = now;
+            }
+            if !is_unwell(cluster, node) {
+                self.watch.well_at[node] = now;
             }
             if node >= kube.staging.partition as usize {
                 self.watch.unheld_at[node] = now;
@@ -187,6 +199,25 @@ impl ReleaseRun<'_> {
         })
     }
 
+    fn check_successor(&self, successor: usize) -> CheckResult {
+        let (now, cluster) = (self.cluster.now(), &*self.cluster);
+        let kube = cluster.kube();
+        let is_known = |node: usize| now.since(self.watch.down_at[node]) > DIAGNOSIS_TIME;
+        let is_known_unwell =
+            is_known(successor) && now.since(self.watch.well_at[successor]) > DIAGNOSIS_TIME;
+        let is_better = |node: &usize| {
+            let stays =
+                kube.pods[*node].as_ref().is_some_and(|pod| pod.is_ready() && pod.deleted_at.is_none());
+            let is_follower =
+                cluster.leader() != Some(*node) && cluster.invariants.is_voter(cluster.machines[*node].id);
+            stays && is_follower && is_known(*node) && !is_unwell(cluster, *node) && !kube.lacks_role(*node)
+        };
+        let better = (0..kube.replicas).find(is_better).filter(|_| is_known_unwell);
+        demand(better.is_none(), "a successor is well", || {
+            format!("{} was chosen, although {} stays", pod_name(successor), better.map_or_default(pod_name))
+        })
+    }
+
     fn check_pace(&self, node: usize) -> CheckResult {
         const PACE: &str = "a rollout keeps its pace";
         let (now, kube) = (self.cluster.now(), self.cluster.kube());
@@ -238,12 +269,13 @@ impl ReleaseRun<'_> {
     fn check_deed(&self, deed: Deed) -> CheckResult {
         let (now, cluster) = (self.cluster.now(), &*self.cluster);
         let Some(configuration) = cluster.invariants.committed_configuration() else { return Ok(()) };
-        let (Deed::Replaced(node) | Deed::Exited(node, _) | Deed::Crashed(node)) = deed;
+        let (Deed::Replaced(node) | Deed::Exited(node, _) | Deed::Crashed(node) | Deed::HandedOver(node)) =
+            deed;
         if !cluster.is_running(node) || !configuration.is_voter(cluster.machines[node].id) {
             return Ok(());
         }
         match deed {
-            Deed::Crashed(_) => Ok(()),
+            Deed::Crashed(_) | Deed::HandedOver(_) => Ok(()),
             Deed::Replaced(_) if now.since(self.watch.down_at[node]) <= FIRST_RESPONSE => Ok(()),
             Deed::Replaced(_) => {
                 let stays = |id| {
@@ -380,4 +412,8 @@ impl ReleaseRun<'_> {
         });
         kube.pods.iter().enumerate().all(is_right) && (has_no_others || kube.replicas == 0)
     }
+}
+
+fn is_unwell(cluster: &Cluster, node: usize) -> bool {
+    cluster.illness(node).is_some() || cluster.machines[node].is_low()
 }

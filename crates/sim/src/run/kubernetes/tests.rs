@@ -1,11 +1,12 @@
 //! Seeds on Kubernetes, the overlaps that the run was made for, and the old rules that it must find.
 
 use super::Operation::{
-    Canary, DeleteAllPods, DeletePod, Drain, ForcePod, NewAccount, Partition, PowerOff, Quota, ReplaceVolume,
-    Rollback, Scale, StopApiServer, StopKubelet, Upgrade,
+    Canary, DeleteAllPods, DeletePod, Drain, FillDisk, ForcePod, NewAccount, Partition, PowerOff, Quota,
+    ReplaceVolume, Rollback, Scale, SlowDisk, StopApiServer, StopKubelet, Upgrade,
 };
 use super::*;
 use crate::kubernetes::TemplateFlaw;
+use crate::stream::Stream;
 use crate::tests::plan;
 
 const BROKEN: Operation = Upgrade { flaw: Some(TemplateFlaw::MissingImage), replicas: None };
@@ -19,7 +20,7 @@ fn remedies(replicas: usize, operations: &[(u64, Operation)]) -> Vec<&'static st
 fn remedies_with(shape: impl Fn(&mut ControlPlane), operations: &[(u64, Operation)]) -> Vec<&'static str> {
     let mut all = RepairCounts::new();
     for seed in 0..4 {
-        let mut kubernetes = ControlPlane::new(Random::new(seed, 95));
+        let mut kubernetes = ControlPlane::new(Stream::ControlPlane.of(seed));
         kubernetes.grace = Duration::from_mins(5);
         kubernetes.has_local_volumes = true;
         kubernetes.staging.min_ready = Duration::ZERO;
@@ -131,6 +132,31 @@ fn a_rollback_to_the_first_revision_repairs_two_replicas() {
     for (replicas, upgrade) in [(2, BROKEN), (3, shrinking)] {
         assert_eq!(remedies(replicas, &[(0, upgrade), (50, Rollback(1)), (100, Quota)]), [""; 0]);
     }
+}
+
+/// Gives each of the first `pods` a slow disk, and in other runs a full one, before `operation` makes the leader hand over.
+fn hand_over_beside_unwell(replicas: usize, pods: usize, operation: Operation) {
+    let shape = |kubernetes: &mut ControlPlane| {
+        kubernetes.replicas = replicas;
+        // So a replaced member has been diagnosed again before the next step.
+        kubernetes.staging.min_ready = Duration::from_secs(40);
+    };
+    for pod in 0..pods {
+        for trouble in [SlowDisk(pod, 240), FillDisk(pod, 240)] {
+            // The first pod founds the cluster. Its restart lets another one lead.
+            assert_eq!(remedies_with(shape, &[(0, DeletePod(0)), (20, trouble), (80, operation)]), [""; 0]);
+        }
+    }
+}
+
+#[test]
+fn a_rollout_hands_over_to_a_healthy_member() {
+    hand_over_beside_unwell(3, 3, Upgrade { flaw: None, replicas: None });
+}
+
+#[test]
+fn a_scale_down_hands_over_to_a_healthy_member() {
+    hand_over_beside_unwell(5, 3, Scale(3));
 }
 
 #[test]

@@ -28,6 +28,7 @@ use crate::cluster::Cluster;
 use crate::invariants::CheckResult;
 use crate::mix::Mix;
 use crate::repair::RepairCounts;
+use crate::stream::Stream;
 
 const TICK: Duration = Duration::from_millis(100);
 /// New supervisors need this long to know that the others serve steadily.
@@ -68,7 +69,7 @@ pub fn run_mixed(plan: &RunPlan, keep: bool) -> (RunOutcome, RepairCounts) {
 /// Returns whether an ordinary run has the phase. Few have, because it is longer than all the rest.
 pub(super) fn is_due(plan: &RunPlan) -> bool {
     PLANTS.iter().any(|(bug, _)| plan.planted.is(*bug))
-        || (plan.nodes >= 3 && plan.mix() == Mix::Usual && Random::new(plan.seed, 92).chance(120))
+        || (plan.nodes >= 3 && plan.mix() == Mix::Usual && Stream::IsMixed.of(plan.seed).chance(120))
 }
 
 /// The values are too large for any cache.

@@ -1,10 +1,9 @@
 //! Runs of the playground: random ones, replays, and the limits.
 
-use kuberaft_types::internal::Random;
-
 use super::script::ACTIONS_MAX;
 use super::*;
 use crate::scenario::SCENARIOS;
+use crate::stream::Stream;
 
 fn record(actions: &str, until: u64) -> Recording {
     PlaygroundScript::parse(1, 3, None, actions, until).unwrap().record()
@@ -18,7 +17,7 @@ fn says(recording: &Recording, part: &str) -> bool {
 fn random_actions_break_nothing_and_the_drawn_logs_agree_once_all_is_restored() {
     let seeds = std::env::var("KUBERAFT_PLAYGROUND_SEEDS").map_or(40, |count| count.parse().unwrap());
     for seed in 1..=seeds {
-        let mut random = Random::new(seed, 1);
+        let mut random = Stream::Setup.of(seed);
         let scenario = SCENARIOS.get(usize::try_from(seed % 20).unwrap()).map(|scenario| scenario.name);
         let nodes = if scenario.is_some() { 3 } else { random.pick(&[3, 5]) };
         let mut at = 0;
