@@ -166,7 +166,7 @@ pub mod types {
 pub mod internal {
     pub use crate::interface::input::Input;
     pub use crate::paper::election::role_deadline;
-    pub use crate::product::advice::{Advice, LeaderRank};
+    pub use crate::product::advice::{Advice, Handicaps, LeaderRank};
     pub use crate::product::caution::{Caution, Promised};
     pub use crate::product::commands::{CommandFormat, TimeStamps};
     pub use crate::product::restoration::before_log;

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use kuberaft_plant::{Plant, Planted};
-use kuberaft_raft::internal::LeaderRank;
+use kuberaft_raft::internal::Handicaps;
 use kuberaft_types::{Instant, NodeId};
 
 use super::diagnosis::{Comparison, SLOW_FACTOR};
@@ -113,8 +113,10 @@ fn successors(input: &MonitorInput<'_>, members: &Comparison<'_>, planted: Plant
     };
     // A successor needs the whole log, and a leader without a state has no snapshot to send.
     let can_catch_up = |id| !(own.is_stateless && input.beyond_log.contains(id));
-    let rank =
-        |id: &NodeId, vitals: &Vitals| LeaderRank::of(vitals.is_stateless, input.low_disks.contains(id));
+    let rank = |id: &NodeId, vitals: &Vitals| {
+        let (is_sick, is_stateless) = (vitals.ailment.is_some(), vitals.is_stateless);
+        Handicaps { is_sick, is_space_low: input.low_disks.contains(id), is_stateless }.rank()
+    };
     let mut able: Vec<_> = in_touch
         .filter(|(id, theirs)| rank(id, theirs) <= rank(&members.id, own))
         .filter(|(id, theirs)| can_catch_up(*id) && may_serve(theirs) && is_better(theirs))

@@ -81,7 +81,7 @@ impl Leading<'_> {
                 && next.voters.contains_key(&id)
                 && self.leader.is_caught_up(id, last, self.node.settings.rules)
         };
-        self.furthest_voter(now, can_lead)
+        self.best_voter(now, can_lead)
     }
 
     /// Whether a change can begin now, and the configuration that it begins with.

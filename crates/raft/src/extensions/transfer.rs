@@ -1,6 +1,7 @@
 //! Leadership transfer (thesis, 3.10): writes pause, the target's log is completed, then the target starts an election
 //! at once.
 
+use std::cmp::Reverse;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -99,7 +100,7 @@ impl Leading<'_> {
         }
         let Some(to) = named else {
             let can_lead = |id| configuration.voters.contains_key(&id);
-            return self.furthest_voter(now, can_lead).ok_or(AdminRefusal::NoTarget);
+            return self.best_voter(now, can_lead).ok_or(AdminRefusal::NoTarget);
         };
         if to == self.node.id {
             return Err(AdminRefusal::Already(to));
@@ -116,15 +117,17 @@ impl Leading<'_> {
         }
     }
 
-    /// Of the others that answer, that stay and that `can_lead` accepts, the one whose log is furthest. Sick ones come last.
-    pub(crate) fn furthest_voter(&self, now: Instant, can_lead: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    /// Of the others that answer, that stay and that `can_lead` accepts, the one of the best rank whose log is furthest.
+    pub(crate) fn best_voter(&self, now: Instant, can_lead: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let timeout = self.node.election_timeout();
         let able = self.leader.progress.iter().filter(|(id, progress)| {
             progress.is_active(now, timeout) && !self.node.is_leaving(**id) && can_lead(**id)
         });
-        able.rev()
-            .max_by_key(|(id, progress)| (!self.node.is_sick(**id), progress.match_index))
-            .map(|(id, _)| *id)
+        // A stalled member could not even finish its election, whatever its rank.
+        able.min_by_key(|(id, progress)| {
+            (self.node.is_stalled(**id), self.node.rank(**id), Reverse(progress.match_index))
+        })
+        .map(|(id, _)| *id)
     }
 
     /// Transfers leadership to `to`, because a change leaves this leader out.

@@ -42,12 +42,14 @@ pub struct Advice {
     pub covered_configuration: Option<(LogIndex, Arc<Configuration>)>,
 }
 
-/// How much use a member is as the leader, the most first. The rules for disks and those for health both hand over only up this
-/// order, so neither waits for the other or undoes its work.
+/// How much use a member is as the leader, the most first. Every choice of a successor follows this order, and an occasion
+/// only says who is eligible. So no rule waits for another, or undoes its work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LeaderRank {
+    /// Nothing is known against it.
+    Healthy,
     /// It takes all writes, however slowly.
-    Able,
+    Sick,
     /// It takes deletes, and sends snapshots.
     LowDisk,
     /// It only passes entries on.
@@ -56,14 +58,26 @@ pub enum LeaderRank {
     FullDisk,
 }
 
-impl LeaderRank {
+/// What others can know against a member as the leader.
+#[derive(Clone, Copy, Debug)]
+pub struct Handicaps {
+    /// Its disk, network or processor is slow or has stalled.
+    pub is_sick: bool,
+    /// It would refuse writes.
+    pub is_space_low: bool,
+    /// It cannot apply.
+    pub is_stateless: bool,
+}
+
+impl Handicaps {
     /// Returns the rank of a member whose disk is not full.
     #[must_use]
-    pub fn of(is_stateless: bool, is_space_low: bool) -> Self {
-        match () {
-            () if is_stateless => Self::Stateless,
-            () if is_space_low => Self::LowDisk,
-            () => Self::Able,
+    pub fn rank(self) -> LeaderRank {
+        match self {
+            Self { is_stateless: true, .. } => LeaderRank::Stateless,
+            Self { is_space_low: true, .. } => LeaderRank::LowDisk,
+            Self { is_sick: true, .. } => LeaderRank::Sick,
+            Self { .. } => LeaderRank::Healthy,
         }
     }
 }
@@ -86,15 +100,15 @@ impl Raft {
 
 impl Node {
     pub(crate) fn rank(&self, id: NodeId) -> LeaderRank {
+        let (advice, is_sick) = (&self.product.advice, self.is_sick(id));
         if id != self.id {
-            LeaderRank::of(
-                self.product.advice.stateless.contains(&id),
-                self.product.advice.low_peers.contains(&id),
-            )
+            let (is_space_low, is_stateless) =
+                (advice.low_peers.contains(&id), advice.stateless.contains(&id));
+            Handicaps { is_sick, is_space_low, is_stateless }.rank()
         } else if self.is_reserve_spent() {
             LeaderRank::FullDisk
         } else {
-            LeaderRank::of(self.is_stateless(), self.is_space_low())
+            Handicaps { is_sick, is_space_low: self.is_space_low(), is_stateless: self.is_stateless() }.rank()
         }
     }
 
@@ -105,7 +119,7 @@ impl Node {
     /// Takes a leader's request to stand for election. One that is in trouble itself asks a member in trouble only if nobody better
     /// can lead.
     pub(crate) fn note_asked_by(&mut self, leader: NodeId) {
-        if self.rank(self.id).min(self.rank(leader)) > LeaderRank::Able {
+        if self.rank(self.id).min(self.rank(leader)) > LeaderRank::Sick {
             self.product.skipped_elections = ELECTIONS_SKIPPED;
         }
     }

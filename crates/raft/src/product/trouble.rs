@@ -9,6 +9,9 @@ use crate::paper::role::Role;
 use crate::types::{Instant, IoId, LogIndex, LogPosition, NodeId, Session, Term};
 use crate::{Effect, HaltReason, NUMBER_MAX, Observation, Raft, Signal};
 
+/// Requests to take over that are less than so many election timeouts apart belong to one attempt.
+const TURN_TIMEOUTS: u32 = 4;
+
 /// What is known of the own disk's trouble.
 #[derive(Default)]
 pub(crate) struct DiskHealth {
@@ -120,7 +123,7 @@ impl Leading<'_> {
         let timeout = self.node.election_timeout();
         let keeps_up =
             |progress: &Progress| is_far_enough(progress.match_index) && progress.is_active(now, timeout);
-        let able: Vec<NodeId> = self
+        let mut able: Vec<NodeId> = self
             .leader
             .progress
             .iter()
@@ -134,8 +137,12 @@ impl Leading<'_> {
             })
             .map(|(id, _)| *id)
             .collect();
-        let asked = self.node.product.trouble.handed_over;
-        let next = able.iter().find(|id| asked.is_none_or(|(_, before)| **id > before));
+        let place = |id: NodeId| (self.node.rank(id), id);
+        able.sort_by_key(|id| place(*id));
+        // One that was just asked has declined, or cannot win. A request of long ago says nothing against it.
+        let asked =
+            self.node.product.trouble.handed_over.filter(|(at, _)| now.since(*at) < timeout * TURN_TIMEOUTS);
+        let next = able.iter().find(|id| asked.is_none_or(|(_, before)| place(**id) > place(before)));
         next.or(able.first()).copied()
     }
 

@@ -22,7 +22,6 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::events::{Announcement, Announcer};
-use super::leader_zone::{LEADER_ZONE, ZonePreference};
 use super::placement::{OtherZones, READS_NODES};
 use super::role_label::FOLLOWER;
 use super::stuck_jobs::StuckJobs;
@@ -55,7 +54,6 @@ pub struct Controller {
     labelled: Option<(Instant, LogIndex)>,
     /// The same for the cluster's id on the claims. A new member may have a new claim.
     claims_recorded: Option<(Instant, LogIndex)>,
-    zone: ZonePreference,
     other_zones: OtherZones,
     stuck_jobs: StuckJobs,
 }
@@ -75,7 +73,6 @@ impl Controller {
             lacks_service: false,
             labelled: None,
             claims_recorded: None,
-            zone: ZonePreference::default(),
             other_zones: OtherZones::default(),
             stuck_jobs: StuckJobs::default(),
         }
@@ -119,7 +116,6 @@ impl Controller {
     fn step_back(&mut self) {
         self.labelled = None;
         self.stuck_jobs = StuckJobs::default();
-        self.zone.interrupt();
         self.set_crowded(false);
         self.service.oversight.flag(FindingCode::MajorityInOneZone, false);
         self.go_on();
@@ -160,9 +156,13 @@ impl Controller {
             self.keep_latch(before.cluster_id, replica.configuration_index).await;
         }
         let Some(set) = self.kube.stateful_set().await? else { return Ok(self.warn(&Course::IDLE)) };
-        let (view, lacks_service) =
-            tokio::join!(self.kube.release_view(&set, &before.configuration), self.kube.lacks_service());
-        let view = view?;
+        let (view, lacks_service, zones) = tokio::join!(
+            self.kube.release_view(&set, &before.configuration),
+            self.kube.lacks_service(),
+            self.kube.zones()
+        );
+        let knows_zones = zones.is_ok();
+        let view = ReleaseView { zones: zones.unwrap_or_default(), ..view? };
         self.lacks_service = lacks_service && !view.workload.is_deleted;
         // The reads may have taken seconds.
         let Ok(status) = self.service.members.status() else { return Ok(Course::RETRY) };
@@ -184,11 +184,9 @@ impl Controller {
         self.take(course.step, &replica, &view).await?;
         self.look_at_nodes(&replica, &view);
         self.look_at_backups(&set).await;
-        // Scaling and rollouts move the leadership by their own rules.
-        if is_settled {
+        // Pods come and go in a scaling or a rollout.
+        if is_settled && knows_zones {
             self.look_at_zones(&set, &replica, &view).await;
-        } else {
-            self.zone.interrupt();
         }
         Ok(if is_labelled { pause } else { pause.min(Course::RETRY) })
     }
@@ -211,6 +209,16 @@ impl Controller {
                 self.mention("verifying this member's data before the scale-down");
             }
             ReleaseStep::HandOver(to) => self.hand_over("hand over to a pod that stays ready", to).await,
+            ReleaseStep::MoveToZone(to) => {
+                self.service.oversight.tell(News::ZoneTransfer);
+                let zone = view.leader_zone.as_deref().unwrap_or_default();
+                self.announce(
+                    "LeaderMovesToZone",
+                    format!("transferring leadership to a member in zone {zone}"),
+                    false,
+                );
+                self.hand_over("hand over to the preferred zone", to).await;
+            }
             ReleaseStep::Remove { change, expected } => self.remove(change, expected, replica, view).await,
             ReleaseStep::Replace { pod, uid, overrides_budget } => {
                 self.replace(&pod, &uid, overrides_budget).await?;
@@ -309,8 +317,7 @@ impl Controller {
     }
 
     async fn look_at_zones(&mut self, set: &StatefulSet, replica: &ReplicaFacts, view: &ReleaseView) {
-        let Ok(zones) = self.kube.zones().await else { return self.zone.interrupt() };
-        let crowded = match ZoneSpread::of(&replica.configuration, &zones) {
+        let crowded = match ZoneSpread::of(&replica.configuration, &view.zones) {
             ZoneSpread::Crowded(zone) => Some(zone),
             ZoneSpread::Single(zone) if set.annotations().contains_key(READS_NODES) => {
                 self.other_zones.exist(&self.kube, &zone).await.then_some(zone)
@@ -323,45 +330,10 @@ impl Controller {
                 format!("a majority of the voters runs in zone {zone}: losing that zone stops the cluster");
             self.announce("MajorityInOneZone", note, true);
         }
-        match set.annotations().get(LEADER_ZONE) {
-            Some(zone) => self.move_to_zone(zone, &zones, replica, view).await,
-            None => self.zone.interrupt(),
-        }
-    }
-
-    /// Hands over to a voter in the preferred zone, once that has been healthy for long enough.
-    async fn move_to_zone(
-        &mut self,
-        zone: &str,
-        zones: &BTreeMap<String, String>,
-        replica: &ReplicaFacts,
-        view: &ReleaseView,
-    ) {
-        let is_inside = |pod: &String| zones.get(pod).is_some_and(|other| other == zone);
-        if !zones.keys().any(is_inside) {
-            self.announce("LeaderZoneEmpty", format!("no member runs in the preferred zone {zone}"), true);
-        }
-        let round = self.service.oversight.state();
-        let is_healthy = |id: &NodeId| {
-            let voter = replica.configuration.voters.get(id).filter(|voter| is_inside(&voter.name));
-            let is_ready =
-                |name: &String| view.pods.iter().any(|facts| facts.pod.name == *name && facts.pod.is_ready);
-            !round.remedies.ailing.contains(id) && voter.is_some_and(|voter| is_ready(&voter.name))
-        };
-        let caught_up = replica.followers.iter().filter(|peer| peer.active && peer.caught_up);
-        let healthy: Vec<NodeId> = caught_up.map(|peer| peer.id).filter(is_healthy).collect();
-        if is_inside(&self.kube.settings().pod) {
-            self.zone.interrupt();
-        } else if let Some(to) =
-            self.zone.successor(Instant::now(), &healthy, round.remedies.allows_zone_transfer)
+        if let Some(zone) =
+            view.leader_zone.as_ref().filter(|zone| !view.zones.values().any(|other| other == *zone))
         {
-            self.service.oversight.tell(News::ZoneTransfer);
-            self.announce(
-                "LeaderMovesToZone",
-                format!("transferring leadership to a member in zone {zone}"),
-                false,
-            );
-            self.hand_over("hand over to the preferred zone", to).await;
+            self.announce("LeaderZoneEmpty", format!("no member runs in the preferred zone {zone}"), true);
         }
     }
 

@@ -16,7 +16,6 @@ pub(crate) mod fuzzing;
 mod latch;
 mod latch_claims;
 mod latch_notes;
-mod leader_zone;
 mod peer_secret;
 mod placement;
 mod pod;

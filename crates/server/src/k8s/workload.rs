@@ -1,6 +1,7 @@
 //! The StatefulSet and its pods, read from the API server each time: a watch can be minutes behind and replays old
 //! states.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -17,6 +18,9 @@ use kuberaft_runtime::driver::Configuration;
 use super::departure::has_lost_name;
 use super::pod::{facts, view};
 use super::{Kube, KubeError, answer};
+
+/// The annotation that names the zone for the leader. It is on the StatefulSet, so that changing it restarts nothing.
+const LEADER_ZONE: &str = "kuberaft.io/leader-zone";
 
 /// The StatefulSet's own field is valid only with `RollingUpdate`.
 const PARTITION: &str = "kuberaft.io/partition";
@@ -208,6 +212,8 @@ pub(super) fn view_without_pods(set: &StatefulSet, namespace: &str, members_max:
         members_max,
         pods: Vec::new(),
         staging: staging(set),
+        leader_zone: set.annotations().get(LEADER_ZONE).cloned(),
+        zones: BTreeMap::new(),
         is_ephemeral: volumes
             .into_iter()
             .flatten()

@@ -131,6 +131,8 @@ pub(crate) struct ControlPlane {
     pub(crate) template: usize,
     pub(crate) templates: Vec<SimTemplate>,
     pub(crate) staging: Staging,
+    /// The pod whose zone is preferred for the leader. Each has a zone of its own.
+    pub(crate) leader_zone: Option<usize>,
     /// Otherwise only the newest template's account has the role, as after a rendering without the cluster.
     pub(crate) binds_all_accounts: bool,
     pub(crate) generation: u64,
@@ -162,6 +164,7 @@ impl ControlPlane {
             template: 0,
             templates: vec![SimTemplate::default()],
             binds_all_accounts: false,
+            leader_zone: None,
             generation: 1,
             observed: (0, 0),
             grace: Duration::from_secs(random.pick(&[30, 300, 300])),
@@ -271,6 +274,8 @@ impl ControlPlane {
             workload: self.workload(),
             members_max,
             staging: self.staging,
+            leader_zone: self.leader_zone.map(pod_name),
+            zones: (0..PODS).map(|node| (pod_name(node), pod_name(node))).collect(),
             ..ReleaseView::default()
         };
         let existing = u32::try_from(self.pod_count()).expect("at most five");

@@ -126,6 +126,10 @@ impl Cluster {
                 self.tell_supervisor(node, now, News::VerificationWanted { member: own, ticket });
             }
             ReleaseStep::HandOver(to) => self.transfer(node, to),
+            ReleaseStep::MoveToZone(to) => {
+                self.tell_supervisor(node, now, News::ZoneTransfer);
+                self.transfer(node, to);
+            }
             ReleaseStep::Remove { change, expected } => self.change_members(node, change, expected),
             ReleaseStep::Replace { pod, uid, overrides_budget } => {
                 let Some(target) = self.find_pod(&pod, &uid).filter(|_| self.is_served(node)) else { return };

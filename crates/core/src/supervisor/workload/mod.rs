@@ -10,6 +10,7 @@
 //! | [`stuck`] | which pods need a person, and for which command |
 //! | [`placement`] | whether one node or zone holds a majority |
 //! | [`leaderless`] | which pod the upgrade's Job replaces when there is no leader to do it |
+//! | [`succession`] | who leads next |
 //! | [`stopping`] | when a pod that was told to stop may exit |
 //!
 //! A scale-down comes before a rollout, because its pods are killed when their grace period ends. While it waits, the rollout still
@@ -22,6 +23,7 @@ mod scaling;
 mod staging;
 mod stopping;
 mod stuck;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod trial;
@@ -40,8 +42,10 @@ pub(crate) use self::rollout::Rollout;
 pub(crate) use self::scaling::next_scaling_step;
 pub use self::scaling::surplus_pods;
 pub use self::staging::{Restarts, Staging};
-pub use self::stopping::{ExitWait, PodFate, choose_successor};
+pub use self::stopping::{ExitWait, PodFate};
 use self::stuck::TroubledPods;
+use self::succession::ZonePreference;
+pub use self::succession::choose_successor;
 pub(crate) use self::view::MemberRoll;
 pub use self::view::{GracePeriod, MemberProcess, PodFacts, ReleaseView};
 use super::timers::{
@@ -69,6 +73,8 @@ pub enum ReleaseStep {
     /// Look again soon. It is not worth an Event.
     Pause,
     HandOver(NodeId),
+    /// Hand over to this voter in the preferred zone, and tell the supervisor, which spaces such transfers out.
+    MoveToZone(NodeId),
     Remove {
         change: Change,
         expected: LogIndex,
@@ -124,6 +130,7 @@ pub struct Steering {
     /// Since when this leader's pod has been out of the Services.
     unready_since: Option<Instant>,
     denied_since: Option<Instant>,
+    zone: ZonePreference,
 }
 
 impl Steering {
@@ -150,7 +157,7 @@ impl Steering {
         let members = MemberRoll::of(replica, state, self.planted);
         // By then the others have seen this member's finding, have looked, and have told the result.
         let knows_others = lasted >= REFUSAL_PATIENCE + 2 * LEADERLESS_LOOK_INTERVAL;
-        let successor = members.willing_leaders().next().filter(|_| replica.leads() && knows_others);
+        let successor = members.healthy_successors().next().filter(|_| replica.leads() && knows_others);
         let advice = "it cannot scale the cluster or replace pods. Restore its ServiceAccount, Role and RoleBinding. If the pod \
                       template names a new service account, delete one pod instead, and its member takes over";
         Course {
@@ -186,10 +193,16 @@ impl Steering {
             };
         }
         let rollout = Rollout { members: &members, view, advice: &|name| stuck.get(name).cloned() };
-        let step = match self.ready_successor(now, &members, view) {
+        let mut step = match self.ready_successor(now, &members, view) {
             Some(to) => ReleaseStep::HandOver(to),
             None => self.scale_or_roll(now, &rollout, replica, state),
         };
+        if step != ReleaseStep::Settled {
+            // Scaling and rollouts come first, and health has to be proven anew after them.
+            self.zone = ZonePreference::default();
+        } else if let Some(to) = self.zone.successor(now, &members, view, state) {
+            step = ReleaseStep::MoveToZone(to);
+        }
         let is_calm = self.troubled.is_empty() && self.unready_since.is_none();
         let pause = match step {
             // Most stores are verified, and most members respond, within milliseconds.
@@ -254,7 +267,7 @@ impl Steering {
             return None;
         }
         let serves = |facts: &PodFacts| facts.pod.is_ready && view.workload.wants(&facts.pod.name);
-        members.willing_leaders().find(|id| pod_of(*id).is_some_and(serves))
+        members.healthy_successors().find(|id| pod_of(*id).is_some_and(serves))
     }
 
     fn explain_lack_of_leader(
@@ -350,11 +363,9 @@ impl Removal<'_> {
         if !has_endpoint && now.since(self.since) < ENDPOINT_PATIENCE {
             return Some(ReleaseStep::Pause);
         }
-        // A program may run the released controller without a supervisor, which alone can verify.
-        let is_supervised = !state.members.is_empty();
         let ticket = self.since.0;
         let copy =
             Sacrifice::Copy { ticket: Some(ticket), verified: state.verified.get(&members.own).copied() };
-        (is_supervised && !copy.is_allowed(members.planted)).then_some(ReleaseStep::Verify { ticket })
+        (!copy.is_allowed(members.planted)).then_some(ReleaseStep::Verify { ticket })
     }
 }

@@ -47,21 +47,30 @@ impl Rollout<'_> {
         if !is_own(next) {
             return evict(next);
         }
-        let updated = self.view.pods.iter().filter(|facts| !self.view.is_outdated(facts));
-        let successors = updated
-            .filter_map(|facts| self.members.id(&facts.pod.name))
-            .filter(|id| self.members.configuration.voters.contains_key(id));
-        // One that is denied access could not replace this pod, and would hand the leadership straight back.
-        match successors.min_by_key(|id| self.members.denied.contains(id)) {
-            Some(denied) if self.members.denied.contains(&denied) => wait(format!(
+        self.step_down(next)
+    }
+
+    /// Returns how the leader makes way for the replacement of its own pod.
+    fn step_down(&self, own: &PodFacts) -> RolloutStep {
+        let members = self.members;
+        let updated = self.view.updated().filter_map(|facts| members.id(&facts.pod.name));
+        let updated: Vec<_> = updated.filter(|id| members.configuration.voters.contains_key(id)).collect();
+        // Without an updated voter, the leader evicts itself, and hands over as it stops.
+        let Some(first) = updated.first() else { return evict(own) };
+        if updated.iter().all(|id| members.denied.contains(id)) {
+            return wait(format!(
                 "the Kubernetes API denies access to {} of the newest revision. Give its service account the members' Role, or \
                  run `helm rollback`",
-                self.members.name(denied)
-            )),
-            Some(successor) => RolloutStep::HandOver(successor),
-            // Alone, the leader is evicted by itself.
-            None => evict(next),
+                members.name(*first)
+            ));
         }
+        // A pod that the partition holds would have to hand over again once it is due, which is worth it only for a better rank.
+        let successor =
+            members.steering_successors().min_by_key(|id| (members.rank(*id), !updated.contains(id)));
+        successor.map_or_else(
+            || wait("no other voter can take over the leadership".to_owned()),
+            RolloutStep::HandOver,
+        )
     }
 
     /// Replaces an outdated pod whose process does nothing for the cluster, if there is one. That costs no vote, so it need not wait

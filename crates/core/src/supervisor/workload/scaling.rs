@@ -38,8 +38,7 @@ pub(crate) fn next_scaling_step(members: &MemberRoll<'_>, view: &ReleaseView) ->
     if !leaves(&members.own) {
         return Reconciliation::Remove(Change { remove: leaving, ..Change::default() });
     }
-    // One that is denied access could not remove anybody, and would hand the leadership straight back.
-    match heirs.into_iter().find(|id| !members.denied.contains(id)) {
+    match members.steering_successors().find(|id| heirs.contains(id)) {
         Some(heir) => Reconciliation::HandOver(heir),
         None => Reconciliation::Wait {
             why: format!(

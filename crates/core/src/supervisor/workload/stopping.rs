@@ -1,15 +1,14 @@
-//! A member that was told to stop: who leads in its place, and when it may exit.
+//! When a member that was told to stop may exit.
 //!
 //! Kubernetes deletes the surplus pods of a scale-down before the cluster has removed their members. Until then the quorum may need
 //! them, so they wait, at most until they are killed.
 
-use std::cmp::Reverse;
 use std::time::Duration;
 
 use kuberaft_plant::{Plant, Planted};
-use kuberaft_types::{Instant, NodeId};
+use kuberaft_types::Instant;
 
-use crate::health::{FindingCode, MemberNews};
+use crate::health::MemberNews;
 use crate::supervisor::timers::{BUSY_LOOK_INTERVAL, LEAVE_NOTICE, POD_START_PATIENCE};
 use crate::supervisor::{MemberState, ReplicaFacts};
 
@@ -101,33 +100,4 @@ impl ExitWait {
         let waits = self.is_surplus() || now.since(self.began) >= self.delay.max(LEAVE_NOTICE);
         waits && self.is_needed(now, replica, state) && !self.planted.is(Plant::SurplusTurnsClientsAway)
     }
-}
-
-/// Returns the voter to which a member that stops hands over now, if it leads and one can take over.
-///
-/// Where all others stop too, it keeps leading until its exit: each further election would only pause the writes again.
-#[must_use]
-pub fn choose_successor(replica: &ReplicaFacts, state: &MemberState) -> Option<NodeId> {
-    let can_lead = |id: &NodeId| {
-        let is_stateless =
-            matches!(state.members.get(id), Some(MemberNews::Heard(heard)) if heard.0.is_stateless);
-        replica.configuration.voters.contains_key(id)
-            && !state.leaving.contains(id)
-            && !state.remedies.stalled.contains(id)
-            && !is_stateless
-    };
-    let able = replica.followers.iter().filter(|peer| replica.leads() && peer.active && can_lead(&peer.id));
-    let best = able.min_by_key(|peer| {
-        // The core counts a member that has just been killed as active for another election timeout.
-        let is_disconnected = !state.levels.contains_key(&peer.id);
-        let would_refuse_writes = matches!(state.members.get(&peer.id), Some(MemberNews::Heard(heard))
-            if heard.1.has(FindingCode::DiskLow) || heard.1.has(FindingCode::QuotaTooSmall));
-        (
-            is_disconnected,
-            would_refuse_writes,
-            state.remedies.sick.contains(&peer.id),
-            Reverse(peer.match_index),
-        )
-    });
-    best.map(|peer| peer.id)
 }

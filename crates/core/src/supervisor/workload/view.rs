@@ -8,6 +8,7 @@ use kuberaft_raft::Configuration;
 use kuberaft_types::NodeId;
 
 use super::staging::{Restarts, Staging};
+use super::succession::Standing;
 use crate::health::{FindingCode, MemberNews};
 use crate::membership::{MemberHealth, Pod, SilenceCause, Workload};
 use crate::supervisor::{MemberState, ReplicaFacts, Sacrifice};
@@ -65,6 +66,10 @@ pub struct ReleaseView {
     pub staging: Staging,
     /// The data is known to be in an `emptyDir`.
     pub is_ephemeral: bool,
+    /// Where the leader should be.
+    pub leader_zone: Option<String>,
+    /// The zone of each pod, by its name, as far as that is known.
+    pub zones: BTreeMap<String, String>,
 }
 
 impl ReleaseView {
@@ -143,7 +148,7 @@ pub(crate) struct MemberRoll<'a> {
     /// Those that say that they stop. A node that shuts down stops its pods without deleting them.
     leaving: BTreeSet<NodeId>,
     /// Those whose disk has stalled, or that have no state.
-    impaired: BTreeSet<NodeId>,
+    pub(super) impaired: BTreeSet<NodeId>,
     /// Those at whose address nothing responds, not even with a refusal.
     unreachable: BTreeSet<NodeId>,
     /// Those with which the TLS handshake fails.
@@ -154,14 +159,14 @@ pub(crate) struct MemberRoll<'a> {
     pub(super) provisional: BTreeSet<NodeId>,
     /// Those that the API server denies access.
     pub(super) denied: BTreeSet<NodeId>,
-    /// Those that would pass the leadership on, for their health or their disk space.
-    reluctant: BTreeSet<NodeId>,
+    /// Only a leader knows them.
+    pub(super) standings: BTreeMap<NodeId, Standing>,
     pub(super) damaged: Option<NodeId>,
     pub(super) planted: Planted,
 }
 
 impl<'a> MemberRoll<'a> {
-    /// Returns a roll of members that say nothing about themselves, as those of the first release.
+    /// Returns a roll of members that say nothing about themselves.
     pub(crate) fn new(own: NodeId, configuration: &'a Configuration, health: &[MemberHealth]) -> Self {
         Self {
             own,
@@ -174,7 +179,7 @@ impl<'a> MemberRoll<'a> {
             too_small: BTreeSet::new(),
             provisional: BTreeSet::new(),
             denied: BTreeSet::new(),
-            reluctant: BTreeSet::new(),
+            standings: BTreeMap::new(),
             damaged: None,
             planted: Planted::NONE,
         }
@@ -193,7 +198,7 @@ impl<'a> MemberRoll<'a> {
         let health: Vec<_> = replica.configuration.members().into_keys().map(health).collect();
         let mut roll = Self {
             impaired: state.remedies.stalled.clone(),
-            reluctant: state.remedies.ailing.clone(),
+            standings: replica.followers.iter().map(|peer| (peer.id, Standing::of(peer, state))).collect(),
             planted,
             ..Self::new(replica.id, &replica.configuration, &health)
         };
@@ -214,7 +219,6 @@ impl<'a> MemberRoll<'a> {
             roll.too_small.extend(conditions.has(FindingCode::QuotaTooSmall).then_some(*id));
             roll.provisional.extend(conditions.is_provisional.then_some(*id));
             roll.denied.extend(conditions.has(FindingCode::KubernetesDenied).then_some(*id));
-            roll.reluctant.extend(conditions.has(FindingCode::DiskLow).then_some(*id));
             roll.damaged = roll.damaged.or(conditions.has_damage().then_some(*id));
         }
         roll
@@ -252,19 +256,6 @@ impl<'a> MemberRoll<'a> {
     /// Returns whether a member can take part in commits now, and is not known to stop.
     pub(super) fn is_able(&self, id: NodeId) -> bool {
         self.is_caught_up(id) && !self.impaired.contains(&id) && !self.is_leaving(id)
-    }
-
-    /// Returns the other voters that would take the leadership and keep it.
-    pub(super) fn willing_leaders(&self) -> impl Iterator<Item = NodeId> {
-        let is_willing = |id: &NodeId| {
-            [&self.reluctant, &self.denied, &self.too_small].iter().all(|set| !set.contains(id))
-        };
-        self.configuration
-            .voters
-            .keys()
-            .copied()
-            .filter(|id| *id != self.own && self.is_able(*id))
-            .filter(is_willing)
     }
 
     /// Returns whether the voters for which `stays` holds form a quorum without the member of `pod`.

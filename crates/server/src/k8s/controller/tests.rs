@@ -1,6 +1,7 @@
 //! The leader's controller, a fake cluster at one hand and a misbehaving API server at the other.
 
 use kuberaft_core::membership::{AdminFuture, Administrator, RemovedBy};
+use kuberaft_core::supervisor::MemberState;
 use kuberaft_node::service::{ServiceSettings, no_members};
 use kuberaft_runtime::driver::{Configuration, Member, MemoryReplica, PeerStatus};
 use parking_lot::Mutex;
@@ -58,6 +59,7 @@ impl Fake {
         let fake = Arc::new(Self { service, replica, changes, hand_overs });
         fake.service.serve_from(fake.replica.handle.clone(), Arc::clone(&fake) as _, no_members());
         fake.lead(voters, away);
+        tokio::spawn(pass_verifications(Arc::clone(&fake.service)));
         fake
     }
 
@@ -97,6 +99,20 @@ impl Fake {
     fn removed(&self) -> Vec<Vec<u64>> {
         let ids = |change: &Change| change.remove.iter().map(|id| id.0).collect();
         self.changes.lock().iter().map(ids).collect()
+    }
+}
+
+/// Stands in for the supervisor.
+fn pass_verifications(service: Arc<Service>) -> impl Future<Output = ()> {
+    let (sender, mut news) = tokio::sync::mpsc::channel(64);
+    service.oversight.connect(sender);
+    async move {
+        while let Some(news) = news.recv().await {
+            if let News::VerificationWanted { member, ticket } = news {
+                let state = MemberState { verified: [(member, ticket)].into(), ..MemberState::default() };
+                service.oversight.publish(Arc::new(state));
+            }
+        }
     }
 }
 

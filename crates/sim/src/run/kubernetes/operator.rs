@@ -47,10 +47,20 @@ pub(super) enum Operation {
     StopApiServer(u64),
     /// No pod may be added to those that there are.
     Quota,
+
+    // What only scripts do.
     /// That of this pod, for so many seconds.
+    #[cfg_attr(not(test), expect(dead_code))]
     SlowDisk(usize, u64),
     /// The same with a disk below its reserve.
+    #[cfg_attr(not(test), expect(dead_code))]
     FillDisk(usize, u64),
+    /// The leader should be in this pod's zone.
+    #[cfg_attr(not(test), expect(dead_code))]
+    PreferZone(usize),
+    /// The run fails unless this pod leads, or does not.
+    #[cfg_attr(not(test), expect(dead_code))]
+    ExpectLeader(usize, bool),
 
     // What follows from the others.
     DeletePodOfClaim(usize),
@@ -231,6 +241,10 @@ impl ReleaseRun<'_> {
             Operation::FillDisk(pod, seconds) => {
                 self.cluster.set_free_bytes(pod, RESERVE_BYTES * 9 / 10);
                 self.plan(seconds, Operation::FreeDisk(pod));
+            }
+            Operation::PreferZone(pod) => kube.leader_zone = Some(pod),
+            Operation::ExpectLeader(pod, leads) => {
+                assert_eq!(self.cluster.leader() == Some(pod), leads, "{:?}", self.operator.story);
             }
             Operation::FreeDisk(pod) => self.cluster.set_free_bytes(pod, u64::MAX),
             Operation::DeletePodOfClaim(_) | Operation::EvictFrom(_) => {}

@@ -95,11 +95,13 @@ impl ReleaseRun<'_> {
             | Operation::PowerOff(..) => 2,
             // The partition may have kept the leader from going last, so the rest of the rollout needs a hand-over of its own.
             Operation::LiftPartition
-// A leader that is affected hands over.
-| Operation::SlowDisk(..) | Operation::FillDisk(..) => 1,
+            | Operation::SlowDisk(..)
+            | Operation::FillDisk(..)
+            | Operation::PreferZone(_) => 1,
             Operation::StopApiServer(_)
             | Operation::Quota
             | Operation::FreeDisk(_)
+            | Operation::ExpectLeader(..)
             | Operation::Partition(..)
             | Operation::StartKubelet(_)
             | Operation::DeletePodOfClaim(_)

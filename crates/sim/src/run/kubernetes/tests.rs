@@ -1,8 +1,9 @@
 //! Seeds on Kubernetes, the overlaps that the run was made for, and the old rules that it must find.
 
 use super::Operation::{
-    Canary, DeleteAllPods, DeletePod, Drain, FillDisk, ForcePod, NewAccount, Partition, PowerOff, Quota,
-    ReplaceVolume, Rollback, Scale, SlowDisk, StopApiServer, StopKubelet, Upgrade,
+    Canary, DeleteAllPods, DeletePod, Drain, ExpectLeader, FillDisk, ForcePod, NewAccount, Partition,
+    PowerOff, PreferZone, Quota, ReplaceVolume, Rollback, Scale, SlowDisk, StopApiServer, StopKubelet,
+    Upgrade,
 };
 use super::*;
 use crate::kubernetes::TemplateFlaw;
@@ -157,6 +158,15 @@ fn a_rollout_hands_over_to_a_healthy_member() {
 #[test]
 fn a_scale_down_hands_over_to_a_healthy_member() {
     hand_over_beside_unwell(5, 3, Scale(3));
+}
+
+#[test]
+fn the_preferred_zone_gets_the_leadership_once_its_member_is_well() {
+    for trouble in [SlowDisk(2, 150), FillDisk(2, 150)] {
+        let operations =
+            [(0, trouble), (30, PreferZone(2)), (140, ExpectLeader(2, false)), (600, ExpectLeader(2, true))];
+        assert_eq!(remedies(3, &operations), [""; 0]);
+    }
 }
 
 #[test]

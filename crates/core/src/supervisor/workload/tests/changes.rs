@@ -215,3 +215,43 @@ fn a_rollout_without_volumes_needs_three_voters() {
         assert!(release.step(0).starts_with(step), "{voters} voters");
     }
 }
+
+#[test]
+fn every_occasion_prefers_a_healthy_member_then_a_sick_one_then_a_low_disk() {
+    let stop =
+        |release: &mut Release| choose_successor(&release.replica, &release.state).map(ReleaseStep::HandOver);
+    let roll = |release: &mut Release| {
+        release.outdate(&[0]);
+        Some(release.look(0).step)
+    };
+    let shrink = |release: &mut Release| {
+        (release.view.workload.first_ordinal, release.view.workload.replicas) = (1, 3);
+        Some(release.look(0).step)
+    };
+    for occasion in [stop, roll, shrink] {
+        let mut release = Release::new(4, 4);
+        release.notice(3, &[FindingCode::DiskLow]);
+        release.state.remedies.ailing.insert(NodeId(2));
+        assert_eq!(occasion(&mut release), Some(ReleaseStep::HandOver(NodeId(1))));
+        release.notice(1, &[FindingCode::DiskLow]);
+        assert_eq!(occasion(&mut release), Some(ReleaseStep::HandOver(NodeId(2))));
+    }
+}
+
+#[test]
+fn only_a_member_that_stays_healthy_gets_the_leadership_for_its_zone() {
+    let mut release = Release::new(3, 3);
+    release.view.leader_zone = Some("near".into());
+    release.view.zones = [("kv-1".into(), "near".into()), ("kv-2".into(), "near".into())].into();
+    release.state.remedies.allows_zone_transfer = true;
+    let mut look = |second, ailing: &[u64], has_paused| {
+        release.state.remedies.ailing = ailing.iter().copied().map(NodeId).collect();
+        release.state.remedies.allows_zone_transfer = has_paused;
+        release.look(second).step
+    };
+    for (second, ailing) in [(0, &[1][..]), (20, &[2]), (30, &[]), (49, &[])] {
+        assert_eq!(look(second, ailing, true), ReleaseStep::Settled);
+    }
+    assert_eq!(look(50, &[], false), ReleaseStep::Settled, "the shared pause is not over");
+    assert_eq!(look(51, &[], true), ReleaseStep::MoveToZone(NodeId(1)));
+}

@@ -22,6 +22,8 @@ struct Release {
     view: ReleaseView,
     replica: ReplicaFacts,
     state: MemberState,
+    /// A verification that is asked for passes at once.
+    verifies: bool,
 }
 
 impl Release {
@@ -62,6 +64,7 @@ impl Release {
                 ..ReplicaFacts::blank(NodeId(0))
             },
             state: MemberState::default(),
+            verifies: true,
         };
         release.silence(&[]);
         release
@@ -103,7 +106,14 @@ impl Release {
 
     fn look(&mut self, second: u64) -> Course {
         self.steering.should_look(at(second), &self.replica, &self.state);
-        self.steering.decide(at(second), &self.view, &self.replica, &self.state)
+        let course = self.steering.decide(at(second), &self.view, &self.replica, &self.state);
+        match course.step {
+            ReleaseStep::Verify { ticket } if self.verifies => {
+                self.state.verified.insert(NodeId(0), ticket);
+                self.look(second)
+            }
+            _ => course,
+        }
     }
 
     fn step(&mut self, second: u64) -> String {
@@ -158,7 +168,7 @@ fn no_data_is_left_to_a_member_that_may_be_about_to_lose_it() {
 #[test]
 fn a_removal_waits_for_a_verification_and_an_endpoint_while_the_grace_period_allows() {
     let mut release = Release::new(3, 1);
-    release.hear(0, Vitals::default(), MemberConditions::default());
+    release.verifies = false;
     release.view.pods[0].pod.is_ready = false;
     assert_eq!([release.step(1), release.step(15), release.step(16)], ["Pause", "Pause", "verify"]);
     release.state.verified.insert(NodeId(0), at(0).0);
@@ -352,7 +362,7 @@ fn a_member_that_stops_hands_over_to_the_furthest_that_stays_and_otherwise_keeps
     release.silence(&[3]);
     let successor = |release: &Release| choose_successor(&release.replica, &release.state).map(|id| id.0);
     assert_eq!(successor(&release), Some(2));
-    release.state.remedies.sick.insert(NodeId(2));
+    release.state.remedies.ailing.insert(NodeId(2));
     assert_eq!(successor(&release), Some(1));
     release.state.leaving.insert(NodeId(1));
     assert_eq!(successor(&release), Some(2));
