@@ -32,13 +32,9 @@ annotations:
     - name: support
       url: https://github.com/kuberaft/kuberaft/issues
   artifacthub.io/changes: |
+    - kind: changed
+      description: A new release has authentication, TLS and a continuous archive by default
     - kind: added
-      description: skipChecks overrides each of the chart's refusals
-    - kind: fixed
-      description: helm rollback works after backups or the archive were moved or turned off
-    - kind: fixed
-      description: A peer Secret whose CA was renewed with its key rolls out, and other changes that can work are accepted too
-    - kind: fixed
-      description: A user with the role view can plan an upgrade
-    - kind: fixed
-      description: The administrator of a namespace can upgrade from chart 0.1.2, and roll that upgrade back
+      description: Each entry of applications gets a user and a Secret in its own namespace
+    - kind: removed
+      description: Upgrades from a chart before 0.1.4. Upgrade to 0.1.4 first

@@ -148,14 +148,8 @@ pub(super) fn transfer(args: &TransferLeader) -> Result<(), CliError> {
 
 fn finalize(AllMembers { client, output }: &AllMembers) -> Result<(), CliError> {
     let mut cluster = client.cluster()?;
-    let explain = |error: ClientError| match &error {
-        ClientError::Problem(problem) if problem.status == 404 => CliError::Failed(
-            "cannot finalize the upgrade: this endpoint runs an older version; upgrade all members first"
-                .into(),
-        ),
-        _ => client.explain(&error),
-    };
-    let done = block_on(async { finalize_upgrade(&mut cluster).await.map_err(explain) })?;
+    let done =
+        block_on(async { finalize_upgrade(&mut cluster).await.map_err(|error| client.explain(&error)) })?;
     show(*output, done, "the cluster is at the highest feature level that its members support")
 }
 

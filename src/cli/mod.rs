@@ -9,7 +9,6 @@ mod bench;
 mod browser;
 mod chaos;
 mod client;
-#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]
 mod context;
 mod credentials;
 mod debug;
@@ -555,7 +554,7 @@ mod tests {
         check("kuberaft snapshot save a --to b", "cannot be used with");
         check("kuberaft snapshot save a --keep 3", "cannot be used with");
         check("kuberaft snapshot save --keep 3", "--to <DIR|URL>");
-        check("kuberaft snapshot save --dir a --keep 0", "0 is not in 1..");
+        check("kuberaft snapshot save --to a --keep 0", "0 is not in 1..");
         check("kuberaft dev --nodes 8", "8 is not in 1..=7");
         check("kuberaft bench --clients 0", "0 is not in 1..");
         check("kuberaft bench --rate 0", "above zero");

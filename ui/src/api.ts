@@ -1,33 +1,23 @@
 // The API of the node that serves the web UI. The browser talks to no other node.
 
 import { signal } from '@preact/signals';
+import type { Problem, Status as NodeStatus } from './schemas';
 
 export interface MemberName {
   node_id: string;
   name: string;
 }
 
-export type Role = 'follower' | 'pre_candidate' | 'candidate' | 'leader';
+export type Role = NodeStatus['role'];
 
-/** A member's status, as `GET /v1/cluster/events` has it. */
-export interface Status {
-  cluster_id: string | null;
-  node_id: string | null;
-  name: string;
-  version: string;
-  role: Role;
-  term: number;
-  leader: MemberName | null;
-  commit_index: number;
-  applied_index: number;
-  last_log_index: number;
-  revision: number;
-  voters: MemberName[];
-  learners: MemberName[];
-  healthy: boolean;
-  reasons: string[];
-  /** For each of the reasons. Older members do not send them. */
-  reason_codes?: (string | null)[];
+/** A member's status, with what `GET /v1/cluster/events` adds. */
+export interface Status extends NodeStatus {
+  leader: NodeStatus['leader'] & (MemberName | null);
+  voters: (NodeStatus['leader'] & MemberName)[];
+  learners: (NodeStatus['leader'] & MemberName)[];
+  health: NonNullable<NodeStatus['health']>;
+  /** For each of the reasons. */
+  reason_codes: (string | null)[];
   election_timeout_ms: number;
   /** Null at a candidate. */
   leader_silent_ms: number | null;
@@ -38,37 +28,12 @@ export interface Status {
   archive?: { age_ms: number; interval_ms: number; last_index: number; base_time_ms: number | null };
   /** Absent on an ordinary cluster. */
   follow?: Follow;
-  /** Absent until the member has the cluster's state, and at older members. */
-  rollback?: { possible: boolean; summary: string; settled?: boolean };
-  /** The fuller of the store's two quotas. */
-  quota?: { name: string; flag: string; bytes: number; quota_bytes: number };
-  /** Absent at older members. */
-  health?: HealthReport;
 }
-
-export type Severity = 'critical' | 'warning' | 'advice';
 
 /** What a member concludes about its cluster; see docs/health.md. */
-export interface HealthReport {
-  headline: string;
-  /** Null if the cluster is healthy. */
-  severity: Severity | null;
-  summary: string;
-  /** The worst first. */
-  findings: Finding[];
-}
-
-export interface Finding {
-  severity: Severity;
-  code: string;
-  /** A member's name; empty for the whole cluster. */
-  subject: string;
-  summary: string;
-  advice: string;
-  detail?: string;
-  /** A URL. */
-  runbook: string;
-}
+export type HealthReport = Omit<Status['health'], 'state'>;
+export type Finding = HealthReport['findings'][number];
+export type Severity = Finding['severity'];
 
 /** How a cluster stands to its source. Only the leader knows the lag and the problem. */
 export interface Follow {
@@ -98,10 +63,9 @@ export interface Load {
   apply_lag: number;
   /** Null except at the leader. */
   replication_lag: number | null;
-  /** Older members send none of these three. */
-  memory_bytes?: number | null;
-  disk_bytes?: number;
-  disk_free_bytes?: number;
+  memory_bytes: number | null;
+  disk_bytes: number;
+  disk_free_bytes: number;
 }
 
 /** A message that a member sent to another. */
@@ -200,7 +164,7 @@ export async function ask(path: string, options: RequestInit = {}): Promise<Resp
     throw new Refused(`The node is not responding (${(error as Error).message}).${may}`, 0, 'no_answer');
   }
   if (response.ok) return response;
-  const problem = (await response.json().catch(() => ({}))) as { detail?: string; code?: string; outcome?: string };
+  const problem = (await response.json().catch(() => ({}))) as Partial<Problem>;
   if (response.status === 401 && sent !== null && sent === token.peek()) setToken(null, 'Your login has expired.');
   const may = problem.outcome === 'unknown' ? ' The change may or may not have been applied.' : '';
   throw new Refused(`${problem.detail ?? response.statusText}.${may}`, response.status, problem.code ?? '');

@@ -226,23 +226,13 @@ describe('one cluster whose members keep running', () => {
     await close(page);
   });
 
-  test('the reports of a stalled member and of older ones', async () => {
+  test('the report of a stalled member', async () => {
     const page = await open(here.url, 'keys?key=kept');
     await isDisabled(page, 'Edit', false);
     await rewriteStatus(page, (report) => Object.assign(report, { reasons: ['stalled'], reason_codes: ['disk_stalled'] }));
     await shows(page, 'Stale read');
     await shows(page, 'this node’s disk is stalled');
     await isDisabled(page, 'Edit');
-
-    await visit(page, 'Cluster');
-    await rewriteStatus(page, (report, name) => {
-      if (report.name === name) Object.assign(report, { health: undefined, reason_codes: undefined, reasons: ['less than --disk-reserve is free'] });
-    }, other.name);
-    await says(page, 'Needs attention');
-    await shows(region(page, 'What is wrong'), 'It reports: less than --disk-reserve is free.');
-    await counts(page.locator('.disc.sick', { hasText: 'disk low' }), 1);
-    await rewriteStatus(page, (report) => delete report.health);
-    await says(page, /Health unknown.*Reload/);
     await close(page);
   });
 

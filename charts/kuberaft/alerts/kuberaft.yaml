@@ -50,13 +50,12 @@ groups:
           runbook_url: RUNBOOKS/failure-tolerance-zero.md
       - alert: KuberaftLeaderChangesOften
         # Every member reports the cluster's count, so it outlives the pods. If it is younger than the window, its lowest value
-        # is the base. Members of version 0.1.0 have only a count of their own.
+        # is the base.
         expr: |
-          (sum by (cluster, namespace, release) (
+          sum by (cluster, namespace, release) (
             max by (cluster, namespace, release, cause) (kuberaft_cluster_elections_total{namespace="NAMESPACE", service="FULLNAME-peers"})
               - (max by (cluster, namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace="NAMESPACE", service="FULLNAME-peers"}[5m] offset 15m))
-                or min by (cluster, namespace, release, cause) (min_over_time(kuberaft_cluster_elections_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m]))))
-            or max by (cluster, namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m]))
+                or min by (cluster, namespace, release, cause) (min_over_time(kuberaft_cluster_elections_total{namespace="NAMESPACE", service="FULLNAME-peers"}[15m])))
           ) > 4 # leaderChanges
         for: 5m
         labels: { severity: warning, namespace: "NAMESPACE", release: "RELEASE" }
@@ -182,12 +181,10 @@ groups:
           runbook_url: RUNBOOKS/disk-filling.md
       # Local volumes have no statistics at the kubelet, and a disk that is full already shows no trend.
       - alert: KuberaftDiskLow
-        # A member of an earlier release holds nothing back, and has no such metric.
         expr: |
           min by (cluster, namespace, release, pod) (
             clamp_min(kuberaft_storage_free_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}
-              - kuberaft_storage_held_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}, 0)
-            or kuberaft_storage_free_bytes{namespace="NAMESPACE", service="FULLNAME-peers"})
+              - kuberaft_storage_held_bytes{namespace="NAMESPACE", service="FULLNAME-peers"}, 0))
             < 1024 * 1024 * 512 # diskFreeMiB
         for: 5m
         labels: { severity: critical, namespace: "NAMESPACE", release: "RELEASE" }

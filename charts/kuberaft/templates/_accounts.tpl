@@ -9,10 +9,9 @@ So after a change, Helm is told to keep that account and a binding for it. The l
 {{- define "kuberaft.accounts.haveChanged" -}}
 {{- $accounts := include "kuberaft.accounts" . | fromJsonArray }}
 {{- $live := include "kuberaft.live.statefulSet" . | fromJson }}
-{{- /* Chart 0.1.3 writes no annotation, and it is lost when the StatefulSet is recreated. A change raises the generation. */}}
-{{- $isUnrecorded := or (not $live) (and (eq (include "kuberaft.live.chartVersion" .) "0.1.3") (gt (int $live.metadata.generation) 1)) }}
+{{- /* The annotation is lost when the StatefulSet is recreated. */}}
 {{- if or (rest $accounts) (include "kuberaft.live.annotation" (list . "account-changed")) }}true
-{{- else if and .Release.IsUpgrade $isUnrecorded }}
+{{- else if and .Release.IsUpgrade (not $live) }}
 {{- if .Values.serviceAccount.create }}
 {{- if lookup "v1" "ServiceAccount" .Release.Namespace (first $accounts) | dig "metadata" "ownerReferences" list }}true{{ end }}
 {{- else if lookup "rbac.authorization.k8s.io/v1" "RoleBinding" .Release.Namespace (print (include "kuberaft.fullname" .) "-rollback") }}true

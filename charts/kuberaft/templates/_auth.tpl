@@ -139,12 +139,6 @@ the administrator of a namespace may not even read a ClusterRoleBinding.
 {{- define "kuberaft.auth.bindsReviews" -}}
 {{- if include "kuberaft.auth.reviewsTokens" . }}true
 {{- else if has "true" (include "kuberaft.live.settings" (list . "KUBERAFT_TOKEN_REVIEW") | fromJsonArray) }}
-{{- $live := include "kuberaft.live.statefulSet" . | fromJson }}
-{{- $isGiven := eq (include "kuberaft.setting" (list . "KUBERAFT_TOKEN_REVIEW")) "true" }}
-{{- if and (eq (include "kuberaft.live.chartVersion" .) "0.1.3") (not $isGiven) }}
-{{- /* That chart has the annotation on the Role. */}}
-{{- $live = lookup "rbac.authorization.k8s.io/v1" "Role" .Release.Namespace (include "kuberaft.fullname" .) }}
-{{- end }}
-{{- dig "metadata" "annotations" "kuberaft.io/token-review" "" $live }}
+{{- include "kuberaft.live.statefulSet" . | fromJson | dig "metadata" "annotations" "kuberaft.io/token-review" "" }}
 {{- end }}
 {{- end }}

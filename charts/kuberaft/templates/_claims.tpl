@@ -66,27 +66,10 @@ Helm would try to remove the immutable field on the way there or back.
 {{- get .Release $key }}
 {{- end }}
 
-{{/*
-"true" if the last revision may have the claim although no annotation says so: charts up to 0.1.3 write none, and it is lost when the
-StatefulSet is recreated. A user who has never had such a claim may lack the right to read it, so this looks for its workload first.
-*/}}
+{{/* "true" if the last revision may have the claim although no annotation says so. That is lost when the StatefulSet is recreated. */}}
 {{- define "kuberaft.claim.mayBeUnrecorded" -}}
-{{- $root := .root }}
-{{- if not (include "kuberaft.live.statefulSet" $root | fromJson) }}
-{{- if and $root.Release.IsUpgrade $root.Values.persistence.enabled }}true{{ end }}
-{{- else if semverCompare "<=0.1.3" (include "kuberaft.live.chartVersion" $root | default "0.1.3") }}
-{{- $pod := dict }}
-{{- if eq .component "archive" }}
-{{- if hasKey (include "kuberaft.live.template" $root | fromJson).env "KUBERAFT_LOG_RETENTION_BYTES" }}
-{{- $pod = lookup "apps/v1" "Deployment" $root.Release.Namespace .name | dig "spec" "template" "spec" dict }}
-{{- end }}
-{{- else if or $root.Values.backup.enabled (include "kuberaft.live.annotation" (list $root "cron-jobs")) (eq (toString $root.Values.backup.deleteStuckJobs) "false") }}
-{{- $pod = lookup "batch/v1" "CronJob" $root.Release.Namespace .name | dig "spec" "jobTemplate" "spec" "template" "spec" dict }}
-{{- end }}
-{{- range $pod.volumes }}
-{{- if eq (toString (.persistentVolumeClaim).claimName) $.name }}true{{ end }}
-{{- end }}
-{{- end }}
+{{- $live := include "kuberaft.live.statefulSet" .root | fromJson }}
+{{- if and (not $live) .root.Release.IsUpgrade .root.Values.persistence.enabled }}true{{ end }}
 {{- end }}
 
 {{/* "true" if a claim that is out of use stays in the release. Takes the context and the live claim. */}}
@@ -95,12 +78,10 @@ StatefulSet is recreated. A user who has never had such a claim may lack the rig
 {{- if and (include "kuberaft.owns" .) (not $live.metadata.deletionTimestamp) }}
 {{- $annotations := $live.metadata.annotations }}
 {{- $isKept := eq (get $annotations "helm.sh/resource-policy") "keep" }}
-{{- /* Chart 0.1.2 creates the claim with a hook, and leaves it out of its revisions until the values change it. */}}
-{{- $isOfHook := and (eq (include "kuberaft.live.chartVersion" (first .)) "0.1.2") (not (has (get $annotations "kuberaft.io/hook-settings") (list "" "changed"))) }}
 {{- /* One that cannot be bound would make every `helm upgrade --wait` time out, by default after these five minutes. */}}
 {{- $age := sub (now | unixEpoch) (toDate "2006-01-02T15:04:05Z07:00" $live.metadata.creationTimestamp | unixEpoch) }}
 {{- $isStuck := and (ne (dig "status" "phase" "" $live) "Bound") (ge $age 300) }}
-{{- if and $isKept (not $isOfHook) (not $isStuck) }}true{{ end }}
+{{- if and $isKept (not $isStuck) }}true{{ end }}
 {{- end }}
 {{- end }}
 

@@ -6,6 +6,17 @@ Each check takes `root`, and the `new` and the `live` StatefulSet. It returns it
 for each one, and a check that is skipped reads nothing from the cluster.
 */}}
 
+{{/* The image is checked too, because commonLabels can hide the chart's version, and a release can pin an older image. */}}
+{{- define "kuberaft.changes.version" }}
+{{- $found := include "kuberaft.live.chartVersion" .root | regexFind `^0\.1\.[0-3]$` }}
+{{- range include "kuberaft.changes.servingPods" . | fromJsonArray }}
+{{- $found = or $found (regexFind `:v?0\.1\.[0-3](@|$)` .image | trimAll ":v@") }}
+{{- end }}
+{{- with $found }}
+{{- printf "this release runs kuberaft %s, and an upgrade to %s starts from 0.1.4. Upgrade the chart and the image to 0.1.4 first, and wait for the rollout" . $.root.Chart.Version }}
+{{- end }}
+{{- end }}
+
 {{/* Without a source of data, Helm would delete the StatefulSet and form an empty cluster next to its volumes. */}}
 {{- define "kuberaft.changes.names" }}
 {{- $root := .root }}
@@ -217,9 +228,6 @@ see. The first new member makes the same check on the real state, so skipping th
 {{- $why = printf "%s cannot be tried on some members, because clients and Jobs need the same from all. Change it with upgrade.partition=0" $value }}
 {{- end }}
 {{- end }}
-{{- if regexMatch `:v?0\.1\.[0-2]$` .image }}
-{{- $why = "members of version 0.1.2 or earlier would ignore upgrade.partition. Upgrade without it first" }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- $why }}
@@ -258,7 +266,7 @@ see. The first new member makes the same check on the real state, so skipping th
 {{- if .Release.IsUpgrade }}
 {{- $live := include "kuberaft.live.statefulSet" . | fromJson }}
 {{- $both := dict "root" . "live" $live "new" (include (print .Template.BasePath "/statefulset.yaml") . | fromYaml) }}
-{{- range $check := list "names" "volumes" "limits" "claims" "services" "partition" "maxMembers" "peers" "access" }}
+{{- range $check := list "version" "names" "volumes" "limits" "claims" "services" "partition" "maxMembers" "peers" "access" }}
 {{- if not (get (default dict $.Values.skipChecks) $check) }}
 {{- with include (print "kuberaft.changes." $check) $both }}
 {{- fail (printf "%s. Nothing was changed. See docs/changing-values.md, or set skipChecks.%s=true to upgrade anyway" . $check) }}

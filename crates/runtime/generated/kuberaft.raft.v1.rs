@@ -801,19 +801,6 @@ pub struct ValuesResponse {
     #[prost(message, repeated, tag = "1")]
     pub copies: ::prost::alloc::vec::Vec<ValueCopy>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StateRequest {
-    #[prost(message, optional, tag = "1")]
-    pub route: ::core::option::Option<Route>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StatePart {
-    /// In the first part only.
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<SnapshotHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub chunk: ::core::option::Option<SnapshotChunk>,
-}
 /// Generated client implementations.
 pub mod peer_client {
     #![allow(
@@ -1152,7 +1139,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kuberaft.raft.v1.Peer", "Holds"));
             self.inner.unary(req, path, codec).await
         }
-        /// A member whose data is damaged asks how sound the receiver is. In this and the next two, `to` may be 0.
+        /// A member whose data is damaged asks how sound the receiver is. In this and the next call, `to` may be 0.
         pub async fn consult(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsultRequest>,
@@ -1198,31 +1185,6 @@ pub mod peer_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("kuberaft.raft.v1.Peer", "FetchValues"));
             self.inner.unary(req, path, codec).await
-        }
-        /// The receiver's state behind a read barrier, for a member that has lost its own.
-        pub async fn fetch_state(
-            &mut self,
-            request: impl tonic::IntoRequest<super::StateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::StatePart>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::transport::codec::ExactCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kuberaft.raft.v1.Peer/FetchState",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kuberaft.raft.v1.Peer", "FetchState"));
-            self.inner.server_streaming(req, path, codec).await
         }
     }
 }
@@ -1302,7 +1264,7 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::HoldsRequest>,
         ) -> std::result::Result<tonic::Response<super::HoldsResponse>, tonic::Status>;
-        /// A member whose data is damaged asks how sound the receiver is. In this and the next two, `to` may be 0.
+        /// A member whose data is damaged asks how sound the receiver is. In this and the next call, `to` may be 0.
         async fn consult(
             &self,
             request: tonic::Request<super::ConsultRequest>,
@@ -1312,17 +1274,6 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ValuesRequest>,
         ) -> std::result::Result<tonic::Response<super::ValuesResponse>, tonic::Status>;
-        /// Server streaming response type for the FetchState method.
-        type FetchStateStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::StatePart, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// The receiver's state behind a read barrier, for a member that has lost its own.
-        async fn fetch_state(
-            &self,
-            request: tonic::Request<super::StateRequest>,
-        ) -> std::result::Result<tonic::Response<Self::FetchStateStream>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct PeerServer<T> {
@@ -1962,52 +1913,6 @@ pub mod peer_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/kuberaft.raft.v1.Peer/FetchState" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchStateSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::ServerStreamingService<super::StateRequest>
-                    for FetchStateSvc<T> {
-                        type Response = super::StatePart;
-                        type ResponseStream = T::FetchStateStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::fetch_state(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchStateSvc(inner);
-                        let codec = crate::transport::codec::ExactCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

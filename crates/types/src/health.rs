@@ -53,7 +53,7 @@ pub struct HealthReport {
     pub severity: Option<Severity>,
     /// Who leads, and how many failures the cluster tolerates.
     pub summary: String,
-    /// The voters that can fail without stopping writes. `None` without a leader, and from members up to 0.1.3.
+    /// The voters that can fail without stopping writes. `None` without a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_tolerance: Option<usize>,
     /// The worst first.

@@ -53,30 +53,17 @@ impl FolderTally {
         cluster: &mut ClusterClient,
         prefix: &[u8],
         depth: u8,
-        mut is_deep: bool,
     ) -> Result<(), ClientError> {
         let mut cursor: Option<String> = None;
         loop {
-            let page = if is_deep {
-                deep_folders(cluster, prefix, depth, cursor.as_deref()).await
+            let page = if depth > 1 {
+                deep_folders(cluster, prefix, depth, cursor.as_deref()).await?
             } else {
-                cluster.folders(prefix, cursor.as_deref()).await
+                cluster.folders(prefix, cursor.as_deref()).await?
             };
-            // An older member lists one level at a time.
-            if is_deep
-                && cursor.is_none()
-                && matches!(&page, Err(ClientError::Problem(problem)) if problem.status == 400)
-            {
-                is_deep = false;
-                continue;
-            }
-            let page = page?;
             page.keys.into_iter().for_each(|key| self.add(key.entry.key, 1, key.bytes));
             for folder in page.folders {
                 match folder.bytes {
-                    _ if depth > 1 && !is_deep => {
-                        Box::pin(self.list(cluster, &folder.prefix.0, depth - 1, false)).await?;
-                    }
                     Some(bytes) => self.add(folder.prefix, folder.count, bytes),
                     None => {
                         let PrefixUsage { prefix, keys, bytes, .. } =
@@ -125,7 +112,7 @@ pub(super) async fn measure(
     depth: u8,
 ) -> Result<PrefixUsage, ClientError> {
     let mut tally = FolderTally { prefix: prefix.clone(), depth, ..FolderTally::default() };
-    tally.list(cluster, &prefix, depth, depth > 1).await?;
+    tally.list(cluster, &prefix, depth).await?;
     Ok(tally.into_usage())
 }
 

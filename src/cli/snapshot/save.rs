@@ -32,7 +32,7 @@ pub(in crate::cli) struct SaveSnapshot {
 
     /// Write to this directory or object store, with the cluster ID and the time in the name:
     /// kuberaft-ID-20260131T120000Z.snapshot
-    #[arg(long, value_name = "DIR|URL", visible_alias = "dir")]
+    #[arg(long, value_name = "DIR|URL")]
     to: Option<PathBuf>,
 
     /// linearizable, or stale to save the state of the first member that responds, even without a quorum

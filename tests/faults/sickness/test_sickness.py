@@ -277,26 +277,3 @@ def test_advice(t: Trial) -> None:
     t.until("all members know of the backup", lambda: all("no_recent_backup" not in t.codes(member) for member in members))
     table = t.cli(members[:1], "status", "-o", "table", "--advice")
     equal(documented("no_recent_backup", None)["summary"] in table, False)
-
-
-@pytest.mark.long
-def test_mixed_versions(t: Trial) -> None:
-    """A member of a release without vitals is no finding and no successor, but its absence is noticed"""
-    assert t.previous, "this case needs --previous; scripts/released builds a release"
-    old, sick, well = t.start("--checkpoint-interval=1s", disks=True, release=t.previous)
-    t.cluster.program[-1] = str(t.other or t.program)
-    for member in (sick, well):
-        t.cluster.stop_node(member)
-        t.cluster.start_node(member)
-        t.by_role()
-        t.until("the mixed cluster is healthy", lambda: t.status(sick)["health"]["state"] == "healthy")
-    t.cli([old], "transfer-leader", "--to", str(sick + 1))
-    equal(t.by_role()[0], sick)
-    with t.writing(old), t.disks.stalled(sick, Stage.CHECKPOINT):
-        t.expect_hand_over(sick, [well])
-        t.expect_finding("checkpoint_stalled", sick, "degraded", at=[well, sick])
-        t.eventually("the old member takes writes", lambda: t.put(old, "mixed"))
-    t.cluster.kill_node(old)
-    t.expect_finding("member_down", old, "degraded", at=[well, sick])
-    t.cluster.start_node(old)
-    t.expect_recovery()

@@ -169,7 +169,7 @@ fn a_folder_of_backups_is_kept_short_and_stands_for_its_newest() {
     let directory = cluster.directory.path();
     let endpoint = cluster.nodes[0].client.address();
     succeed(directory, &["status", "--wait", "60s", "--endpoints", &endpoint]);
-    let save = ["snapshot", "save", "--dir", "backups", "--keep", "2", "--endpoints", &endpoint];
+    let save = ["snapshot", "save", "--to", "backups", "--keep", "2", "--endpoints", &endpoint];
     let first = json(&succeed(directory, &save));
     let folder = directory.join("backups");
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1, "a new folder is created");

@@ -39,7 +39,7 @@ fn a_backup_is_for_its_owner_alone_or_keeps_the_mode_of_what_it_replaces() {
     // In a folder, too.
     fs::create_dir(cluster.directory.path().join("backups")).unwrap();
     let endpoint = cluster.nodes[0].client.address();
-    succeed(cluster.directory.path(), &["snapshot", "save", "--dir", "backups", "--endpoints", &endpoint]);
+    succeed(cluster.directory.path(), &["snapshot", "save", "--to", "backups", "--endpoints", &endpoint]);
     let entry = fs::read_dir(cluster.directory.path().join("backups")).unwrap().next().unwrap();
     assert_eq!(mode(&entry.unwrap().path()), 0o600);
 }

@@ -1,4 +1,4 @@
-//! A running cluster of an earlier release is upgraded and rolled back member by member, under load. `scripts/released` builds that release.
+//! A running cluster of the last release is upgraded and rolled back member by member, under load. `scripts/released` builds that release.
 
 use std::env;
 use std::process::Command;
@@ -164,9 +164,7 @@ fn the_last_release_and_this_version_reach_equal_states_by_the_log_and_by_snapsh
 #[ignore = "needs the build of the last release; scripts/test --long runs it"]
 fn an_archive_of_the_last_release_is_continued_through_an_upgrade() {
     let mut cluster = start_released(&[]);
-    // From level 5, the log has the time of each write.
     let released_level = cluster.nodes[0].status().unwrap().feature_level;
-    let has_write_times = released_level.0 >= 5;
     until_level(&cluster, released_level);
     let directory = &cluster.directory.path().to_owned();
     let released_archiver = |cluster: &Cluster| {
@@ -175,7 +173,7 @@ fn an_archive_of_the_last_release_is_continued_through_an_upgrade() {
         // Only the member that restarts: another one would still know when it first applied each write.
         start_archiver_at(command, cluster, &cluster.addresses()[0], &["--to=archive"])
     };
-    // An earlier release dates its entries to the second, so each time keeps its distance from the writes.
+    // Times are given to the second, so each keeps its distance from the writes.
     let write = |cluster: &Cluster, key: &str| {
         cluster.insist(&["put", key, "v"], &[]);
         let second = jiff::Timestamp::now().as_second() + 2;
@@ -206,13 +204,7 @@ fn an_archive_of_the_last_release_is_continued_through_an_upgrade() {
     for (time, keys) in times {
         assert_eq!(restored(directory, &["--to-time", &time]), keys);
     }
-    if has_write_times {
-        assert_eq!(restored(directory, &["--to-time", &before_restart]), "a b");
-    } else {
-        // The restarted member applied that write again, and no longer knows when it first did.
-        let told = fail(directory, &["export", "--from=archive", "--to-time", &before_restart], 1);
-        assert!(told.contains("between revisions 2 and 3"), "{told}");
-    }
+    assert_eq!(restored(directory, &["--to-time", &before_restart]), "a b");
     assert_eq!(restored(directory, &["--to-revision=3"]), "a b");
 }
 

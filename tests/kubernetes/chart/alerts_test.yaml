@@ -15,7 +15,7 @@ tests:
       - { series: 'kuberaft_raft_learners{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x20 0x61' }
       - { series: 'kuberaft_raft_failure_tolerance{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x81' }
       - { series: 'kuberaft_raft_failure_tolerance{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.b",pod="kv-b"}', values: '0x81' }
-      - { series: 'kuberaft_raft_leader_changes_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x20 2x20 3x41' }
+      - { series: 'kuberaft_cluster_elections_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",cause="crash"}', values: '1x20 2x20 3x41' }
       - { series: 'kuberaft_raft_commit_index{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0+1000x81' }
       - { series: 'kuberaft_raft_applied_index{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0+1000x81' }
       - { series: 'kuberaft_raft_proposals_failed_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",reason="overloaded"}', values: '0+1x81' }
@@ -211,7 +211,7 @@ tests:
     interval: 15s
     input_series:
       - { series: 'kuberaft_raft_is_leader{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '1x120' }
-      - { series: 'kuberaft_raft_leader_changes_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a"}', values: '0+1x120' }
+      - { series: 'kuberaft_cluster_elections_total{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",cause="crash"}', values: '0+1x120' }
       - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",le="0.1"}', values: '0x120' }
       - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",le="0.5"}', values: '0+10x120' }
       - { series: 'kuberaft_storage_flush_duration_seconds_bucket{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",instance="10.0.0.a",pod="kv-a",le="+Inf"}', values: '0+10x120' }
@@ -618,8 +618,10 @@ tests:
     interval: 1m
     input_series:
       - { series: 'kuberaft_storage_free_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '209715200x10' }
+      - { series: 'kuberaft_storage_held_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-a"}', values: '0x10' }
       # A member that starts shows 0 until it has measured.
       - { series: 'kuberaft_storage_free_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0 600000000x9' }
+      - { series: 'kuberaft_storage_held_bytes{namespace="NAMESPACE",service="FULLNAME-peers",release="RELEASE",pod="kv-b"}', values: '0x10' }
     alert_rule_test:
       - { eval_time: 4m, alertname: KuberaftDiskLow }
       - eval_time: 6m

@@ -14,11 +14,9 @@ from typing import Any
 from scaled import Failed, Release, api_server, output, released_chart, script, tool
 
 COMPONENTS = ("backup", "archive")
-# The charts from 0.1.1 on. That of 0.1.2 creates the claims with a hook.
-RELEASED = ("63e98ed1", "f7ae5c32", "30c8a0f1", "93a10ea7")
-# The last chart that has no archive by default.
-WITHOUT_ARCHIVE = "93a10ea7"
-# An open release of these charts must choose before it is upgraded.
+# It has no archive by default.
+RELEASED = "93a10ea7"
+# An open release of that chart must choose before it is upgraded.
 OPEN = "auth.enabled=false"
 CLASS = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "elastic"},
          "provisioner": "example.org/none", "allowVolumeExpansion": True}
@@ -149,11 +147,10 @@ def main() -> None:
             check_grown_by_kubectl(Release(helm, kubectl, f"{name}-kubectl", "--set=archive.enabled=false"))
             check_rollbacks(Release(helm, kubectl, f"{name}-no-hooks", f"--set={ENABLED}", "--no-hooks"))
             check_unused(Release(helm, kubectl, f"{name}-unused", f"--set={ENABLED}"))
-            for commit in RELEASED:
-                chart = released_chart(commit)
-                check_released(Release(helm, kubectl, f"{name}-{commit}", f"--set={ENABLED},{OPEN}", chart=chart))
+            chart = released_chart(RELEASED)
+            check_released(Release(helm, kubectl, f"{name}-released", f"--set={ENABLED},{OPEN}", chart=chart))
             elastic = f"--set=persistence.storageClassName=elastic,persistence.size=2Gi,{OPEN}"
-            check_implied(Release(helm, kubectl, f"{name}-implied", elastic, chart=released_chart(WITHOUT_ARCHIVE)))
+            check_implied(Release(helm, kubectl, f"{name}-implied", elastic, chart=chart))
             print(f"ok: {name} keeps the claims through upgrades, rollbacks and growth", flush=True)
 
 

@@ -16,6 +16,8 @@ from scaled import CHART, Failed, Release, api_server, output, released_chart, s
 
 # Chart 0.1.4, the last one whose default is open.
 OPEN_BY_DEFAULT = "93a10ea7"
+# 0.1.3, the last chart from which there is no upgrade.
+RETIRED = "30c8a0f1"
 REFUSED = {
     "ports.peer=7100": "ports.peer changes from 7000 to 7100",
     "config.KUBERAFT_PEER_ADDR=0.0.0.0:7100": "ports.peer changes",
@@ -83,7 +85,7 @@ def check_trust(release):
 
 def check_old_program(release):
     start_pods(release)
-    expect_refusal(release, "image.tag=next,upgrade.partition=2", "would ignore upgrade.partition")
+    expect_refusal(release, "image.tag=next,auth.enabled=false", "runs kuberaft 0.1.3, and an upgrade to")
 
 
 def check_open(release):
@@ -155,14 +157,15 @@ def main():
             backups = "--set=backup.enabled=true,backup.persistence.storageClassName=slow"
             check_refusals(Release(helm, kubectl, f"{name}-refused", backups))
             check_trust(Release(helm, kubectl, f"{name}-trust", "--set=tls.peer.secretName=first"))
-            check_old_program(Release(helm, kubectl, f"{name}-old", "--set=image.tag=0.1.2,auth.enabled=false", chart=released))
+            check_old_program(Release(helm, kubectl, f"{name}-old", "--set=image.tag=0.1.3", chart=released))
+            check_old_program(Release(helm, kubectl, f"{name}-retired", chart=released_chart(RETIRED)))
             check_open(Release(helm, kubectl, f"{name}-open", chart=released))
             check_closed(Release(helm, kubectl, f"{name}-closed", "--set=auth.enabled=true", chart=released))
             check_second_store(helm, kubectl, f"{name}-parent")
             check_missing_account(Release(helm, kubectl, f"{name}-account"))
             secured = "--set=auth.tokenReview=true,tls.enabled=true,tls.selfSigned.enabled=true"
             check_old_pods_keep_what_they_need(Release(helm, kubectl, f"{name}-kept", secured))
-            print(f"ok: {name} refuses {len(REFUSED) + 6} changes by default, and keeps what old pods need", flush=True)
+            print(f"ok: {name} refuses {len(REFUSED) + 7} changes by default, and keeps what old pods need", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests this chart with the values files of each released chart, and with each way of installing it.
+"""Tests this chart with the values files of the released chart, and with each way of installing it.
 
 usage: tests/kubernetes/chart/released_values.py
 
@@ -14,20 +14,19 @@ from pathlib import Path
 
 from scaled import CHART, ROOT, Failed, Release, api_server, output, script, tool
 
-RELEASED = ("d7f9d58", "c044eec", "68e99d8", "542dbfd", "63e98ed1", "f7ae5c32", "30c8a0f1", "93a10ea7")
+RELEASED = "93a10ea7"
+TESTS = "tests/kubernetes/chart"
 WAYS = {"plain": [], "bare": ["--no-hooks"]}
-# No later chart renders with the defaults of the first, so it is upgraded only as the manual says.
-NOT_REUSABLE = RELEASED[0]
 # The upgrade step for a release without authentication, and for adminAccess=network.
 OPEN = "--set=auth.enabled=false"
 UPGRADES = ("--reuse-values", "--reset-then-reuse-values")
 
 
-def check_values(helm, folder, tests):
+def check_values(helm, folder):
     reused = shutil.copytree(CHART, folder / "reused/kuberaft")
     shutil.copy(folder / "charts/kuberaft/values.yaml", reused)
-    options = folder / tests / "options"
-    files = [folder / "charts/kuberaft/values.yaml", *folder.glob(f"{tests}/every-option.yaml"), *sorted(options.glob("*"))]
+    options = folder / TESTS / "options"
+    files = [folder / "charts/kuberaft/values.yaml", *folder.glob(f"{TESTS}/every-option.yaml"), *sorted(options.glob("*"))]
     for file in files:
         below = re.match(r"# On top of: (.*)", file.read_text())
         given = [options / f"{name}.yaml" for name in below[1].split(", ")] if below else []
@@ -35,8 +34,7 @@ def check_values(helm, folder, tests):
         if any(re.search(r"(?m)^adminAccess: network", each.read_text()) for each in [*given, file]):
             flags.append(OPEN)
         output(helm, "template", "kv", CHART, *flags)
-        if folder.name != NOT_REUSABLE:
-            output(helm, "template", "kv", reused, "--is-upgrade", *flags)
+        output(helm, "template", "kv", reused, "--is-upgrade", *flags)
     return len(files)
 
 
@@ -51,8 +49,7 @@ def check_helm(helm, kubectl, folder):
     for (way, flags), upgrade in zip(WAYS.items(), UPGRADES, strict=True):
         name = f"{Path(helm).name}-{folder.name}-{way}"
         release = Release(helm, kubectl, name, "--set=backup.enabled=true", *flags, chart=str(folder / "charts/kuberaft"))
-        reuse = UPGRADES[1] if folder.name == NOT_REUSABLE else upgrade
-        release.expect(release.upgrade(reuse, "--set=image.tag=new", OPEN, *flags), 3, "new")
+        release.expect(release.upgrade(upgrade, "--set=image.tag=new", OPEN, *flags), 3, "new")
         output(kubectl, "get", "pvc", f"{name}-kuberaft-backup")
         output(kubectl, "get", "secret", f"{name}-kuberaft-app")
         # The role `admin` can grant only the core group.
@@ -72,18 +69,15 @@ def main():
     kubectl = tool("kubectl")
     helms = [tool(name) for name in ("helm", "helm4")]
     with api_server(kubectl):
-        for commit in RELEASED:
-            folder = Path(commit).resolve()
-            folder.mkdir()
-            # A release has the chart's tests in one of these folders.
-            tests = output("git", "-C", ROOT, "ls-tree", "--name-only", commit, "tests/chart", "tests/kubernetes/chart")
-            output("git", "-C", ROOT, "archive", f"--output={folder}.tar", commit, "charts", tests)
-            output("tar", "--extract", f"--file={folder}.tar", f"--directory={folder}")
-            count = check_values(helms[0], folder, tests)
-            check_applied(helms[0], kubectl, folder)
-            for helm in helms:
-                check_helm(helm, kubectl, folder)
-            print(f"ok: {count} values files of {commit} render, and its releases upgrade and roll back", flush=True)
+        folder = Path(RELEASED).resolve()
+        folder.mkdir()
+        output("git", "-C", ROOT, "archive", f"--output={folder}.tar", RELEASED, "charts", TESTS)
+        output("tar", "--extract", f"--file={folder}.tar", f"--directory={folder}")
+        count = check_values(helms[0], folder)
+        check_applied(helms[0], kubectl, folder)
+        for helm in helms:
+            check_helm(helm, kubectl, folder)
+        print(f"ok: {count} values files of {RELEASED} render, and its releases upgrade and roll back", flush=True)
 
 
 if __name__ == "__main__":

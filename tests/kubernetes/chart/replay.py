@@ -23,7 +23,7 @@ from harness.commands import output, tool
 from harness.excuses import read_excuses
 from harness.process import script
 from stage import Outcome, Scene, Stage, running
-from uses import EARLIER_CHARTS, REGRESSIONS, THEN, USES
+from uses import REGRESSIONS, THEN, USES
 
 FIXTURES = ROOT / "tests/fixtures"
 HELMS = ("helm", "helm4")
@@ -58,10 +58,6 @@ def archive(commit: str) -> str:
     return str(path)
 
 
-def earlier_charts() -> dict[str, str]:
-    return {version: archive(commit) for version, commit in EARLIER_CHARTS.items()}
-
-
 def perform(stage: Stage, helm: str, steps: list[str], charts: dict[str, str], origin: str) -> list[tuple[str, Outcome]]:
     """Takes the steps until one is refused: those before THEN with the chart `origin`, and the others with `charts[TODAY]`."""
     scene = Scene(stage, helm)
@@ -70,7 +66,7 @@ def perform(stage: Stage, helm: str, steps: list[str], charts: dict[str, str], o
     for step in steps:
         if step == THEN:
             chart = charts[TODAY]
-        outcome = Outcome(True, "") if step == THEN else scene.take(step, charts | {"": chart})
+        outcome = Outcome(True, "") if step == THEN else scene.take(step, chart)
         taken.append((step, outcome))
         if not outcome.is_accepted:
             break
@@ -81,7 +77,7 @@ def record(stage: Stage, commit: str, only: str) -> None:
     found = re.search(r"(?m)^version: (.+)$", output("git", "-C", ROOT, "show", f"{commit}:charts/kuberaft/Chart.yaml"))
     if not found:
         raise Failed(f"the chart of {commit} has no version")
-    charts = earlier_charts() | {TODAY: archive(commit)}
+    charts = {TODAY: archive(commit)}
     helms = {name: tool(name) for name in HELMS}
     path = FIXTURES / found[1] / f"{commit}-chart.tsv"
     recording = read(path) if only else {}
@@ -156,7 +152,7 @@ def replay(stage: Stage, arguments: argparse.Namespace) -> None:
     commit = path.name.removesuffix("-chart.tsv")
     recording = read_checked(path, commit)
     today = archive(arguments.chart) if arguments.chart else str(ROOT / "charts/kuberaft")
-    charts = earlier_charts() | {RELEASED: archive(commit), TODAY: today}
+    charts = {RELEASED: archive(commit), TODAY: today}
     helms = {name: tool(name) for name in HELMS}
     possible = {use: possible_runs(use, recording) for use in USES}
     excuses = read_excuses("chart")

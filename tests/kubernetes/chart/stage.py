@@ -29,7 +29,7 @@ def rule(group: str, resources: str, verbs: str = "*") -> dict[str, list[str]]:
 
 
 HELM_READS = rule("", "secrets", "get list")
-# The kinds of a release without volumes, and what the Role of chart 0.1.2 grants.
+# The kinds of a release without volumes, and what the members' Role grants.
 DEPLOYS = [
     rule("", "secrets configmaps services serviceaccounts pods pods/eviction"), rule("apps", "statefulsets"),
     rule("batch", "cronjobs jobs"), rule("policy", "poddisruptionbudgets"), rule("networking.k8s.io", "networkpolicies"),
@@ -39,7 +39,7 @@ DEPLOYS = [
 USERS = {
     "tenant": (["admin", "edit", "view"], []),
     "planner": (["view"], [HELM_READS]),
-    # The least with which chart 0.1.2 can be planned.
+    # The least with which a release can be planned.
     "pipeline": ([], [HELM_READS, rule("apps", "statefulsets", "get"), rule("batch", "jobs", "get")]),
     "deployer": ([], [*DEPLOYS, rule("", "events")]),
     "old-deployer": ([], DEPLOYS),
@@ -96,15 +96,14 @@ class Scene:
             data = {key: base64.b64encode(text.encode()).decode() for key, text in files.items()}
             self.call("POST", f"{self.core}/secrets", {"metadata": {"name": name}, "data": data})
 
-    def take(self, step: str, charts: dict[str, str]) -> Outcome:
-        """Takes a step. `charts` has the paths by what follows the @ of a verb, and the step's own under the empty name."""
+    def take(self, step: str, chart: str) -> Outcome:
+        """Takes a step."""
         user, _, command = step.partition(": ")
         if not command:
             {"run": self.run, "stall": self.stall, "grow": self.grow}[step]()
             return Outcome(True, "")
         verb, *arguments = shlex.split(command)
-        verb, _, version = verb.partition("@")
-        names = {"install": ["kv", charts[version]], "upgrade": ["kv", charts[version]], "rollback": ["kv"]}.get(verb, [])
+        names = {"install": ["kv", chart], "upgrade": ["kv", chart], "rollback": ["kv"]}.get(verb, [])
         words = [self.helm, f"--namespace={self.namespace}", *self.become(user), verb, *names, *arguments]
         done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
         if done.returncode == 0:

@@ -16,7 +16,7 @@ from rendered import CHART, helm_template, helms, named, notes, problem, problem
 
 LOOKUP = 'lookup "v1" "PersistentVolumeClaim"'
 BOTH = "backup.enabled=true,archive.enabled=true"
-# What `--reuse-values` passes on from the chart 0.1.0.
+# What `--reuse-values` passes on in a release that began with an early chart.
 REUSED = "backup.persistence.size=10Gi,archive.persistence.size=10Gi,upgrade=null"
 UNKNOWN, ABSENT = "no access to the cluster", "no claims"
 # The live claims and the values; then the sizes for backups and the archive.

@@ -3,19 +3,16 @@
 A use is a list of steps. Those before THEN set the scene, so a replay also takes them with a released chart. A step is one of:
 
     USER: ARGUMENTS   Helm, run by one of stage.USERS. `install` and `upgrade` get the release's name and the chart, and
-                      `rollback` gets the name. `install@0.1.2` always takes that chart of EARLIER_CHARTS.
+                      `rollback` gets the name.
     run               What the controllers would do: binds the claims, and replaces the pods with ready ones.
     stall             The same for one pod, which does not become ready.
     grow              Expands the claims for backups and the archive, as with kubectl.
 """
 
 THEN = "then"
-# The commits of the charts with which a user of the last release may have begun.
-EARLIER_CHARTS = {"0.1.2": "f7ae5c32"}
 BOTH = "backup.enabled=true,archive.enabled=true"
 BUCKETS = "backup.objectStore.url=s3://bucket/backups,archive.objectStore.url=s3://bucket/archive"
 OFF = "backup.enabled=false,archive.enabled=false"
-# Without it, chart 0.1.2 lists the StorageClasses, which only `root` may do.
 CLASS = "persistence.storageClassName=elastic"
 ELASTIC = "backup.persistence.storageClassName=elastic,archive.persistence.storageClassName=elastic"
 USER = "auth.enabled=true,auth.users[0].name=root,auth.users[0].roles[0]=root,auth.users[0].passwordSecret.name=root"
@@ -26,8 +23,8 @@ OPEN = "auth.enabled=false"
 UNDECIDED = "root: install --set image.tag=good"
 
 
-def install(values: str = "", user: str = "root", verb: str = "install") -> str:
-    return f"{user}: {verb} --set {f'image.tag=good,{OPEN},{values}'.rstrip(',')}"
+def install(values: str = "", user: str = "root") -> str:
+    return f"{user}: install --set {f'image.tag=good,{OPEN},{values}'.rstrip(',')}"
 
 
 def change(values: str, user: str = "root") -> str:
@@ -146,9 +143,6 @@ USES = {
     "a tenant adds labels": [install(CLASS), "run", THEN, change("commonLabels.team=shop", "tenant")],
     "a tenant changes the account": [install(CLASS), "run", THEN, change("serviceAccount.name=store", "tenant")],
     "a tenant moves the backups": undone(f"{CLASS},{BOTH}", BUCKETS, "tenant"),
-    "a tenant upgrades what began with 0.1.2": [
-        install(CLASS, verb="install@0.1.2"), change("image.tag=next"), "run", THEN, change("image.tag=last", "tenant"),
-        rollback(2, "tenant")],
     # Users with fewer rights.
     "a plan of an image": planned("", "image.tag=next"),
     "a plan during a rollout": [

@@ -3,7 +3,6 @@
 import { computed } from '@preact/signals';
 import { isConnected, model } from '../cluster/feed';
 import { followOf } from '../cluster/model';
-import { reasonCodes } from './older-members';
 
 /** The reasons with which a node serves neither writes nor linearizable reads, each as a clause. */
 const OBSTACLES = Object.entries({
@@ -18,7 +17,7 @@ const obstacle = computed(() => {
   const status = model.value.members.get(model.value.here ?? '')?.status;
   if (!status) return null;
   // A node that is still starting gives no coded reason.
-  const codes = [...reasonCodes(status), status.leader === null && 'no_leader'];
+  const codes = [...status.reason_codes, status.leader === null && 'no_leader'];
   return OBSTACLES.find(([code]) => codes.includes(code))?.[1] ?? null;
 });
 

@@ -1,12 +1,11 @@
 // The cluster's health as the node that serves the web UI reports it. Every view takes its judgements from here.
 
 import { computed } from '@preact/signals';
-import type { Finding, HealthReport, Severity } from '../api';
+import type { Finding, HealthReport } from '../api';
 import { isConnected, model } from '../cluster/feed';
-import { type Member, isReporting, listed } from '../cluster/model';
-import { withOlderMembers } from './older-members';
+import type { Member } from '../cluster/model';
 
-const unknown = (severity: Severity, headline: string, summary: string): HealthReport => ({ severity, headline, summary, findings: [] });
+const unknown = (severity: HealthReport['severity'], headline: string, summary: string): HealthReport => ({ severity, headline, summary, findings: [] });
 
 export const health = computed(() => {
   const here = model.value.members.get(model.value.here ?? '');
@@ -15,9 +14,7 @@ export const health = computed(() => {
     return unknown('critical', 'Disconnected', summary);
   }
   if (!here?.status) return unknown('warning', 'Connecting', 'Waiting for the first status report…');
-  // A tab can outlast a rollback, or reconnect to another member through a load balancer.
-  const report = here.status.health ?? unknown('warning', 'Health unknown', `Node ${here.name} runs an older version than this page. Reload the page.`);
-  return withOlderMembers(report, listed(model.value).filter(isReporting).map(({ status }) => status!));
+  return here.status.health;
 });
 
 /** The findings that are more than advice, the worst first. */

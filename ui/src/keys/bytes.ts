@@ -1,7 +1,8 @@
 // Keys and values are bytes from anywhere: shown as text, never as markup, and with nothing invisible.
 
-/** As in the API: a string if it is UTF-8. */
-export type Text = string | { base64: string };
+import type { Schemas } from '../schemas';
+
+export type Text = Schemas['Text'];
 
 export function bytesOf(text: Text): Uint8Array {
   if (typeof text === 'string') return new TextEncoder().encode(text);

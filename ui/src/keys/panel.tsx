@@ -126,7 +126,7 @@ function Revision({ revision }: { revision: number }) {
     if (outage.value) return;
     askJson<{ time: string | null }>(`/v1/revision?revision=${revision}`)
       .then((found) => { time.value = found.time; })
-      // Older members lack this route, and the value is useful without its time.
+      // The value is useful without its time.
       .catch(() => {});
   }, [revision, time, outage.value]);
   if (time.value === null) return <>Revision {revision}</>;

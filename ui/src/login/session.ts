@@ -2,15 +2,9 @@
 
 import { computed, signal } from '@preact/signals';
 import { type Allows, type Refused, ask, askJson, post, setToken, token } from '../api';
-import type { Text } from '../keys/bytes';
+import type { Permission } from '../schemas';
 
-export interface Permission {
-  access: 'read' | 'write' | 'readwrite';
-  key?: Text;
-  prefix?: Text;
-  from?: Text;
-  to?: Text;
-}
+export type { Permission };
 
 /** As `GET /v1/auth` has it. */
 interface Identity {

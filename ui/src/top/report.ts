@@ -1,5 +1,7 @@
 // The response of `GET /v1/top`.
 
+import type { Percentiles } from '../schemas';
+
 export const MEASURES = {
   work_us: 'Work',
   requests: 'Requests',
@@ -37,12 +39,6 @@ export interface Holding extends Client {
   connections: number;
   streams: number;
   memory_bytes: number;
-}
-
-export interface Percentiles {
-  count: number;
-  p50_us: number | null;
-  p99_us: number | null;
 }
 
 export interface Slow extends Client {

@@ -7,7 +7,8 @@ import { visible } from '../keys/bytes';
 import { allows, needsLogin } from '../login/session';
 import { LoginForm } from '../login/view';
 import { usePolled } from '../polling';
-import { type Cause, type Client, type Holding, type Keys, MEASURES, type Measure, type Percentiles, type Slow, type Table, type Top } from './report';
+import type { Percentiles } from '../schemas';
+import { type Cause, type Client, type Holding, type Keys, MEASURES, type Measure, type Slow, type Table, type Top } from './report';
 
 const REFRESH_MS = 2_000;
 const ROWS = 5;

@@ -48,7 +48,7 @@ impl ClusterClient {
 
     /// Authenticates with this token, at the endpoints that were given.
     #[must_use]
-    #[allow(clippy::needless_pass_by_value, reason = "the signature is released")]
+    #[allow(clippy::needless_pass_by_value, reason = "the signature is public")]
     pub fn with_token(self, token: String) -> Self {
         Self { link: self.link.with(|settings| settings.credentials = Credentials::token(&token).ok()) }
     }

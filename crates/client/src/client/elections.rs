@@ -35,7 +35,7 @@ pub struct ElectionEntry {
     pub leaderless_ms: Option<u64>,
 }
 
-/// Returns the record of the first member that responds. Members up to 0.1.3 respond with 404.
+/// Returns the record of the first member that responds.
 ///
 /// # Errors
 /// The last one before the deadline.

@@ -95,7 +95,7 @@ impl ClusterClient {
 }
 
 impl Client {
-    /// Returns the node's status, and how much its store holds. Earlier releases do not report the usage.
+    /// Returns the node's status, and how much its store holds.
     ///
     /// # Errors
     /// As [`Client::request`].

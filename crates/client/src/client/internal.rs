@@ -26,9 +26,9 @@ pub use crate::link::{Addresses, connect_to_responsive};
 
 /// The seconds between the `progress` events of a quiet watch. A member that honours it repeats it in the response.
 pub const X_PROGRESS: HeaderName = HeaderName::from_static("x-kuberaft-progress-interval");
-/// The cluster's id, 16 hex digits. Members up to 0.1.2 do not send it with a watch.
+/// The cluster's id, 16 hex digits.
 pub const X_CLUSTER: HeaderName = HeaderName::from_static("x-kuberaft-cluster");
-/// With a watch: the id of the cluster whose revisions this one continues, or `none`. Members up to 0.1.3 do not send it.
+/// With a watch: the id of the cluster whose revisions this one continues, or `none`.
 pub const X_CONTINUES: HeaderName = HeaderName::from_static("x-kuberaft-continues");
 /// A log index that the member has applied. A write with an idempotency key sends back one from before its first attempt.
 pub const X_APPLIED: HeaderName = HeaderName::from_static("x-kuberaft-applied");
@@ -39,7 +39,7 @@ pub const GENERATED_KEY_PREFIX: &str = "auto~";
 pub const X_TOKEN: HeaderName = HeaderName::from_static("x-kuberaft-token");
 /// The code of a write that was refused because of its [`X_APPLIED`].
 pub const OUTCOME_FORGOTTEN: &str = "outcome_forgotten";
-/// The lease of a key that was read, or `none`. Members up to 0.1.2 do not send it.
+/// The lease of a key that was read, or `none`.
 pub const X_LEASE: HeaderName = HeaderName::from_static("x-kuberaft-lease");
 
 /// Whether the previous version can still run in this cluster.
@@ -115,7 +115,7 @@ impl QuotaUsage {
     }
 }
 
-/// The fields of `GET /v1/status` that the released [`StatusReport`] cannot take. Older members send none of them.
+/// The fields of `GET /v1/status` that the command line shows beyond those of [`StatusReport`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StatusExtras {
     /// What the store holds.
@@ -172,7 +172,6 @@ pub async fn snapshot_within(
     consistency: Consistency,
     timeout: Duration,
 ) -> Result<Response<Incoming>, ClientError> {
-    // Older members refuse the parameter.
     let stale = if consistency == Consistency::Stale { "&consistency=stale" } else { "" };
     let target = format!("/v1/snapshot?timeout={}{stale}", timeout_parameter(Some(timeout)));
     let response = client.send(request(Method::GET, target, Bytes::new())?).await?;
@@ -214,7 +213,7 @@ pub async fn revoke_empty_leases(
     parse_json(&cluster.run(RequestKind::Write, &delete).await?)
 }
 
-/// As [`ClusterClient::folders`], for the folders that are `depth` levels down, and the keys above them. Members up to 0.1.2 refuse it.
+/// As [`ClusterClient::folders`], for the folders that are `depth` levels down, and the keys above them.
 ///
 /// # Errors
 /// The last one before the deadline.

@@ -42,7 +42,7 @@ pub(super) struct Doubts(Mutex<DoubtTable>);
 struct DoubtTable {
     /// From the latest response that had one. It is not the highest, because the address may lead to another cluster by now.
     applied: u64,
-    /// When a member last had the chance to name it. Those up to 0.1.3 never do.
+    /// When a member last had the chance to name it.
     asked_at: Option<Instant>,
     writes: HashMap<HeaderValue, Doubt>,
     /// The number of doubts that the last pruning has kept.

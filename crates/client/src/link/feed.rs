@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::call::Reply;
 use super::events::{EventParser, ServerEvent};
 use super::policy::{RequestKind, Retry};
-use super::rules::{DEFAULT_PROGRESS_INTERVAL, PROGRESS_INTERVAL};
+use super::rules::PROGRESS_INTERVAL;
 use super::visit::Channel;
 use super::{Family, Link, OwnedTask, refusal};
 use crate::client::ClientError;
@@ -219,7 +219,7 @@ struct Follower {
 
 struct Lineage {
     id: HeaderValue,
-    /// The cluster that this one follows, or has taken over from. A member up to 0.1.3 does not say.
+    /// The cluster that this one follows, or has taken over from.
     continues: Option<HeaderValue>,
 }
 
@@ -325,9 +325,7 @@ impl Follower {
         let (mut body, channel, visit) = *stream.expect("a watch has one");
         self.check_cluster(response.headers())?;
         let rules = self.link.policy().rules;
-        let has_agreed = response.headers().contains_key(X_PROGRESS);
-        let patience =
-            rules.watch_patience(if has_agreed { PROGRESS_INTERVAL } else { DEFAULT_PROGRESS_INTERVAL });
+        let patience = rules.watch_patience(PROGRESS_INTERVAL);
         let fallback_end = (!attempt.requires_leader).then(|| Instant::now() + rules.fallback_time());
         match fallback_end {
             None => self.contact.regain(),

@@ -17,7 +17,7 @@ use crate::client::connection::{parse_json, timeout_parameter};
 use crate::client::wire::{LEASES_PREFIX, LeaseEntry, LeaseRequest};
 use crate::types::LeaseId;
 
-/// When the latest grants and renewals were sent. The released [`LeaseEntry`] has no room for that.
+/// When the latest grants and renewals were sent. A [`LeaseEntry`] is only the member's response.
 #[derive(Debug, Default)]
 pub(super) struct RecentLeases(Mutex<VecDeque<(LeaseId, Instant)>>);
 

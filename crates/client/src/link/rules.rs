@@ -7,8 +7,6 @@ use crate::types::Revision;
 
 /// How often a member is asked to confirm that a quiet watch is alive.
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval of members up to 0.1.2, which cannot be asked for another.
-pub(super) const DEFAULT_PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 /// A sign of life may be this late. It is longer than an election, and than most pauses of a process.
 const LATENESS_MAX: Duration = Duration::from_secs(4);
 

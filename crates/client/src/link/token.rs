@@ -18,7 +18,6 @@ use crate::client::connection::request;
 
 /// The token's lifetime is not known, so the first interval must fit a short one.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Members up to 0.1.3 never replace a token, but each use extends it there.
 const INTERVAL_MAX: Duration = Duration::from_mins(1);
 
 /// The turns at using the token, which all watches of a client share.

@@ -79,16 +79,10 @@ pub struct Store {
 impl Store {
     /// Reads a key. The result reflects every write that was acknowledged before this call.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Entry>, Error> {
-        let key = copied(key);
-        match self.get_at(&key, None).await? {
-            // An older member names the lease only in a transaction.
-            Some((_, false)) => Ok(self.txn().then([get(&key)]).await?.entries().next().cloned()),
-            found => Ok(found.map(|(entry, _)| entry)),
-        }
+        self.get_at(&copied(key), None).await
     }
 
-    /// Also returns whether the member has told the lease.
-    async fn get_at(&self, key: &Bytes, at: Option<Revision>) -> Result<Option<(Entry, bool)>, Error> {
+    async fn get_at(&self, key: &Bytes, at: Option<Revision>) -> Result<Option<Entry>, Error> {
         let at = at.map_or_default(|revision| revision.to_string());
         let build = |timeout| {
             let parameters = [("revision", &*at), ("timeout", &timeout_parameter(Some(timeout)))];
@@ -96,9 +90,9 @@ impl Store {
         };
         let response = self.link.run(RequestKind::Read, &build).await;
         let told = response.as_ref().ok().and_then(|response| response.headers().get(X_LEASE));
-        let (is_told, lease) = (told.is_some(), told.and_then(|lease| lease.to_str().ok()?.parse().ok()));
+        let lease = told.and_then(|lease| lease.to_str().ok()?.parse().ok());
         Ok(parse_get(response)?.map(|GetResult { value, create_revision, mod_revision, version, .. }| {
-            (Entry { key: key.clone(), value, create_revision, mod_revision, version, lease }, is_told)
+            Entry { key: key.clone(), value, create_revision, mod_revision, version, lease }
         }))
     }
 

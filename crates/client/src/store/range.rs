@@ -8,7 +8,6 @@ use super::{Entry, Error, Snapshot, Store, copied};
 use crate::client::connection::encode;
 use crate::client::{ClientError, Listing};
 use crate::link::Link;
-use crate::link::policy::has_code;
 use crate::types::Revision;
 
 /// A read of some of the keys with a prefix, at one revision. Await it to run it.
@@ -74,18 +73,7 @@ impl RangeRequest {
     }
 
     async fn run(self) -> Result<Snapshot, ClientError> {
-        match self.read(&self.part).await {
-            // A member of 0.1.3 or earlier knows neither bounds nor an order. Any other cause recurs.
-            Err(error) if has_code(&error, "bad_request") && !self.part.parameters().is_empty() => {
-                let mut whole = self.read(&Part::default()).await?;
-                self.part.select(&mut whole.entries);
-                Ok(whole)
-            }
-            read => read,
-        }
-    }
-
-    async fn read(&self, part: &Part) -> Result<Snapshot, ClientError> {
+        let part = &self.part;
         let (mut entries, mut cursor) = (Vec::new(), None::<String>);
         loop {
             // The API has no limit of 0, and the revision is still wanted.
@@ -110,17 +98,6 @@ impl Part {
             .into_iter()
             .flatten()
             .collect()
-    }
-
-    fn select(&self, entries: &mut Vec<Entry>) {
-        entries.retain(|Entry { key, .. }| {
-            self.start.as_ref().is_none_or(|start| key >= start)
-                && self.end.as_ref().is_none_or(|end| key < end)
-        });
-        if self.is_descending {
-            entries.reverse();
-        }
-        entries.truncate(self.limit.unwrap_or(usize::MAX));
     }
 }
 

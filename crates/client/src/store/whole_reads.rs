@@ -62,7 +62,7 @@ impl Store {
 
     async fn read_at(&self, get: &GetRequest, at: Revision) -> Result<Vec<Entry>, Error> {
         Ok(match &get.key {
-            Some(key) => self.get_at(&key.0, Some(at)).await?.map(|(entry, _)| entry).into_iter().collect(),
+            Some(key) => self.get_at(&key.0, Some(at)).await?.into_iter().collect(),
             None => self.list_at(&get.prefix.clone().unwrap_or_default().0, Some(at)).await?.entries,
         })
     }

@@ -31,7 +31,7 @@ use crate::supervisor::RepairNews;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// After an election, until the members agree on it.
 const SHORT_INTERVAL: Duration = Duration::from_millis(50);
-/// A member whose bulletins take longer is not waited for. Those of version 0.1.0 send none.
+/// A member whose bulletins take longer is not waited for.
 pub const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// Smaller differences between the two clocks are drift, and not worth a write of the notes.
 const CLOCK_STEP_MIN_MS: u64 = 1_000;

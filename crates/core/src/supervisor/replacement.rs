@@ -188,7 +188,7 @@ pub enum RepairGuard {
     NoRoom(u64),
     #[error(
         "its own log takes the room for a new copy, and no majority has confirmed yet that it has stored those entries. If this \
-         lasts, start or repair the other members, upgrade those of 0.1.3, or enlarge the disk"
+         lasts, start or repair the other members, or enlarge the disk"
     )]
     LogNeeded,
     #[error(

@@ -179,7 +179,9 @@ mod tests {
     #[test]
     fn what_is_above_the_level_of_this_program_is_refused() {
         let (key, condition) = (Bytes::from_static(b"k"), Condition::Always);
-        let command = Command::from(Txn::delete(key, condition)).encode_2();
+        // Version 2 of the encoding, which needs level 1.
+        let command =
+            Bytes::from([&[2, 0], &Command::from(Txn::delete(key, condition)).encode()[1..]].concat());
         let level = |needed, understood| {
             let (needed, understood) = (FeatureLevel(needed), FeatureLevel(understood));
             Err(MessageRefused::Level { index: LogIndex(1), needed, understood })

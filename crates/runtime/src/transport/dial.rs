@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 use super::convert::GRPC_BYTES_MAX;
+use super::hello::{RetiredPeer, check_version};
 use super::link_task::{LinkExecutor, LinkTask};
 use super::log_limit::LogLimit;
 use super::outbox::Outbox;
@@ -64,6 +65,8 @@ pub(super) enum DialError {
     WrongCluster { address: String, own: ClusterId, found: ClusterId },
     #[error("the response does not identify its sender, or has no route for this Raft group")]
     Incomplete,
+    #[error(transparent)]
+    Retired(#[from] RetiredPeer),
     #[error("the peer closed the stream")]
     Ended,
     #[error("{0} made contact or changed its address, and is not responding at the address that was tried")]
@@ -560,6 +563,7 @@ async fn introduce(
     let hello =
         proto::HelloRequest { route: Some(route), sender: Some(introduction.clone()), ..Default::default() };
     let answer = ask(&address, settings, client.hello(hello)).await?;
+    check_version(answer.sender.as_ref())?;
     let (Ok(answered), Some(peer)) = (proto::Route::checked(answer.route), answer.sender) else {
         return Err(DialError::Incomplete);
     };

@@ -2,6 +2,7 @@
 
 use kuberaft_core::membership::{HelloAnswer, RemovedBy};
 use kuberaft_raft::{Configuration, MEMBERS_MAX};
+use kuberaft_types::internal::shown_name;
 use kuberaft_types::{ClusterId, LogIndex, Name, NodeId};
 
 use super::proto;
@@ -11,6 +12,30 @@ const TAKEN_MAX: usize = 8 * MEMBERS_MAX;
 
 /// Longest address that a peer may tell, in bytes.
 const ADDRESS_BYTES_MAX: usize = 512;
+
+/// The releases that cannot be members beside this one. Their data directories still open.
+const RETIRED_VERSIONS: [&str; 4] = ["0.1.0", "0.1.1", "0.1.2", "0.1.3"];
+
+/// A peer that is too old to talk to.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "member {name} runs kuberaft {version}, and a rolling upgrade to {} starts from 0.1.4. Upgrade all members to 0.1.4 first, \
+     or stop all members and then start the new version on each",
+    env!("CARGO_PKG_VERSION")
+)]
+pub(super) struct RetiredPeer {
+    name: String,
+    version: &'static str,
+}
+
+/// Refuses a peer of a retired release. Every exchange between two members begins with their introductions.
+pub(super) fn check_version(peer: Option<&proto::Introduction>) -> Result<(), RetiredPeer> {
+    let Some(peer) = peer else { return Ok(()) };
+    match RETIRED_VERSIONS.into_iter().find(|version| *version == peer.version) {
+        Some(version) => Err(RetiredPeer { name: shown_name(&peer.name).to_string(), version }),
+        None => Ok(()),
+    }
+}
 
 impl TryFrom<proto::HelloResponse> for HelloAnswer {
     type Error = &'static str;

@@ -7,6 +7,7 @@ use kuberaft_types::{ClusterId, NodeId};
 use tokio::task::JoinSet;
 
 use super::dial::{self, DialError, Resolver, Silence};
+use super::hello::check_version;
 use super::proto;
 use super::settings::TransportSettings;
 
@@ -142,7 +143,11 @@ impl Question {
         match dial::ask(&address, settings, client.hello(question)).await {
             // It has taken the connection.
             Err(DialError::Timeout(address)) => Err(DialError::Unanswered(address)),
-            response => response,
+            Err(error) => Err(error),
+            Ok(response) => {
+                check_version(response.sender.as_ref())?;
+                Ok(response)
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the peer port does for a damaged member: it says how sound this one is, and sends values or the whole state.
+//! What the peer port does for a damaged member: it says how sound this one is, and sends values.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -24,7 +24,6 @@ use super::snapshot_convert::{chunk_to_wire, header_to_wire};
 use crate::driver::{Handle, SupervisedReplica, replica_facts};
 use crate::time_slice::in_background;
 
-const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Within the time that the asker waits for a response.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -132,40 +131,6 @@ impl PeerService {
         };
         let copies = spawn_blocking(read).await.map_err(|error| Status::internal(error.to_string()))?;
         Ok(proto::ValuesResponse { copies })
-    }
-
-    /// Only members of 0.1.1 ask for it. Later ones get a snapshot.
-    pub(super) async fn on_fetch_state(
-        &self,
-        route: Option<proto::Route>,
-        connection: &PeerConnection,
-    ) -> Result<BoxStream<'static, Result<proto::StatePart, Status>>, Status> {
-        let (RepairPort { replica, metrics, .. }, from) = self.admit_damaged(route, connection, true)?;
-        // The state must reach at least to where the asker's log begins.
-        let cut = async {
-            replica.read_barrier(CUT_TIMEOUT).await.ok()?;
-            replica.cut(CUT_TIMEOUT).await.ok()
-        };
-        let cut =
-            cut.await.ok_or_else(|| Status::unavailable("this node is not in touch with a majority"))?;
-        tracing::info!(to = %from, position = %cut.snapshot.position, "sending the state to a member that repairs itself");
-        let sent = metrics.raft_snapshot_bytes_total.with_label_values(&["sent"]);
-        let (parts_in, parts) = mpsc::channel(2);
-        let read = move || {
-            // The transfer is never resumed, so any ID will do.
-            let id = cut.snapshot.position.index.0;
-            let mut header = Some(header_to_wire(cut.header(id), route.unwrap_or_default()));
-            cut.chunks(id, 0, |chunk| {
-                sent.inc_by(chunk.records.len() as u64);
-                let part =
-                    proto::StatePart { header: header.take(), chunk: Some(chunk_to_wire(chunk, id, None)) };
-                parts_in.blocking_send(Ok(part)).map_or(ControlFlow::Break(()), ControlFlow::Continue)
-            });
-        };
-        spawn_blocking(|| in_background(read));
-        let mut stopping = self.0.stopping.subscribe();
-        let stopped = async move { drop(stopping.wait_for(|stopping| *stopping).await) };
-        Ok(ReceiverStream::new(parts).take_until(Box::pin(stopped)).boxed())
     }
 
     /// Has it help damaged members from now on.

@@ -20,6 +20,7 @@ use super::bootstrap::BootstrapStore;
 use super::convert::GRPC_BYTES_MAX;
 use super::deliver::deliver;
 use super::directory::PeerDirectory;
+use super::hello::check_version;
 use super::incoming::{PeerConnection, incoming};
 use super::log_limit::LogLimit;
 use super::peers::{Contact, Peers};
@@ -322,6 +323,13 @@ impl peer_server::Peer for PeerService {
     ) -> Result<Response<proto::HelloResponse>, Status> {
         let connection = connection(&request);
         let request = request.into_inner();
+        if let Err(retired) = check_version(request.sender.as_ref()) {
+            return self.answer(
+                "hello",
+                &connection.origin(),
+                Err(Status::failed_precondition(retired.to_string())),
+            );
+        }
         let is_certified = match &request.sender {
             Some(sender) => self.is_certified(&connection, &sender.name)?,
             None => false,
@@ -464,16 +472,6 @@ impl peer_server::Peer for PeerService {
             &sender(request.route),
             self.on_fetch_values(request, &connection).await,
         )
-    }
-
-    type FetchStateStream = BoxStream<'static, Result<proto::StatePart, Status>>;
-
-    async fn fetch_state(
-        &self,
-        request: Request<proto::StateRequest>,
-    ) -> Result<Response<Self::FetchStateStream>, Status> {
-        let (connection, route) = (connection(&request), request.get_ref().route);
-        self.answer("request for the state", &sender(route), self.on_fetch_state(route, &connection).await)
     }
 
     async fn traffic(

@@ -44,15 +44,12 @@ impl Peers {
             let name = self.name(of).ok_or_else(|| DialError::NoAddress(of.to_string()))?;
             let (mut client, _) = dial::connect(&name, &context.resolver, 0, &context.settings).await?;
             let route = Some(proto::Route::new(context.cluster_id, context.local.node_id, of));
-            Ok(client.traffic(proto::ObserveRequest { route }).await?.into_inner())
+            Ok::<_, DialError>(client.traffic(proto::ObserveRequest { route }).await?.into_inner())
         };
         Box::pin(async move {
             match asked.await {
                 Ok(report) => {
                     serde_json::from_str(&report.json).map_err(|_| "it sent an invalid report".into())
-                }
-                Err(DialError::Status(status)) if status.code() == Code::Unimplemented => {
-                    Err("it runs an older version, which does not count requests".into())
                 }
                 Err(error) => Err(error.silence().why),
             }

@@ -388,7 +388,7 @@ impl Controller {
             return;
         }
         match self.kube.latch_claims().record(own).await {
-            // The Role of an earlier chart does not allow it, and a quick retry would not change that.
+            // A quick retry would not change a Role that does not allow it.
             Err(error) if !error.is_denial() => {
                 tracing::debug!(%error, "the cluster's id cannot be written on the claims; trying again");
             }

@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Event as CoreEvent, ObjectReference};
-use k8s_openapi::api::events::v1::Event;
+use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
@@ -81,27 +80,19 @@ struct Published {
 pub struct Publisher {
     kube: Kube,
     published: VecDeque<Published>,
-    /// Two API groups serve the same Events. A namespace's administrator can grant only the core one, and the roles of charts
-    /// up to 0.1.2 have only `events.k8s.io`.
-    uses_core_group: bool,
 }
 
 impl Publisher {
     /// About the pod of the settings.
     #[must_use]
     pub fn new(kube: &Kube) -> Self {
-        Self { kube: kube.clone(), published: VecDeque::new(), uses_core_group: false }
+        Self { kube: kube.clone(), published: VecDeque::new() }
     }
 
     /// Publishes, unless the same was published a short time ago. What cannot be published is only logged; returns
     /// whether trying again is pointless.
     pub async fn publish(&mut self, announcement: &Announcement) -> bool {
-        let mut published = self.try_publish(announcement).await;
-        if published.as_ref().is_err_and(KubeError::is_denial) {
-            self.uses_core_group = !self.uses_core_group;
-            published = self.try_publish(announcement).await;
-        }
-        match published {
+        match self.try_publish(announcement).await {
             Ok(()) => true,
             Err(error) => {
                 tracing::debug!(%error, reason = announcement.reason, "an Event could not be published");
@@ -132,11 +123,8 @@ impl Publisher {
         Ok(())
     }
 
+    /// Of the core group, because a namespace's administrator cannot grant `events.k8s.io`.
     fn events(&self) -> Api<Event> {
-        Api::namespaced(self.kube.client.clone(), &self.kube.settings.namespace)
-    }
-
-    fn core_events(&self) -> Api<CoreEvent> {
         Api::namespaced(self.kube.client.clone(), &self.kube.settings.namespace)
     }
 
@@ -147,13 +135,8 @@ impl Publisher {
         let now = MicroTime(Timestamp::now());
         let patch =
             Patch::Merge(serde_json::json!({ "series": { "count": count, "lastObservedTime": now } }));
-        let patched = if self.uses_core_group {
-            answer(self.core_events().patch(name, &PatchParams::default(), &patch)).await.map(drop)
-        } else {
-            answer(self.events().patch(name, &PatchParams::default(), &patch)).await.map(drop)
-        };
-        match patched {
-            Ok(()) => {
+        match answer(self.events().patch(name, &PatchParams::default(), &patch)).await {
+            Ok(_) => {
                 let published = &mut self.published[which];
                 (published.count, published.at) = (count, Instant::now());
                 Ok(true)
@@ -180,40 +163,23 @@ impl Publisher {
             event_time: Some(MicroTime(now)),
             action: Some(announcement.reason.into()),
             reason: Some(announcement.reason.into()),
-            note: Some(announcement.note[..announcement.note.floor_char_boundary(NOTE_BYTES_MAX)].to_owned()),
+            message: Some(
+                announcement.note[..announcement.note.floor_char_boundary(NOTE_BYTES_MAX)].to_owned(),
+            ),
             type_: Some(if announcement.is_warning { "Warning" } else { "Normal" }.into()),
-            regarding: Some(ObjectReference {
+            involved_object: ObjectReference {
                 api_version: Some("v1".into()),
                 kind: Some("Pod".into()),
                 name: Some(settings.pod.clone()),
                 namespace: Some(settings.namespace.clone()),
                 uid,
                 ..ObjectReference::default()
-            }),
-            reporting_controller: Some(FIELD_MANAGER.into()),
+            },
+            reporting_component: Some(FIELD_MANAGER.into()),
             reporting_instance: Some(settings.pod.clone()),
             ..Event::default()
         };
-        if self.uses_core_group {
-            answer(self.core_events().create(&PostParams::default(), &in_core_group(event.clone()))).await?;
-        } else {
-            answer(self.events().create(&PostParams::default(), &event)).await?;
-        }
+        answer(self.events().create(&PostParams::default(), &event)).await?;
         Ok(event.metadata.name.unwrap_or_default())
-    }
-}
-
-fn in_core_group(event: Event) -> CoreEvent {
-    CoreEvent {
-        metadata: event.metadata,
-        event_time: event.event_time,
-        action: event.action,
-        reason: event.reason,
-        message: event.note,
-        type_: event.type_,
-        involved_object: event.regarding.unwrap_or_default(),
-        reporting_component: event.reporting_controller,
-        reporting_instance: event.reporting_instance,
-        ..CoreEvent::default()
     }
 }

@@ -382,23 +382,11 @@ async fn an_event_names_the_pods_uid_and_is_published_once() {
         assert!(publisher.publish(&announcement("Something", note)).await);
     }
     let events = server.list("events");
-    let notes: Vec<_> = events.iter().map(|event| event["note"].as_str().unwrap()).collect();
+    let notes: Vec<_> = events.iter().map(|event| event["message"].as_str().unwrap()).collect();
     assert_eq!(notes, ["one", "two"], "another note is another Event");
-    assert_eq!(events[0]["regarding"]["uid"], "pod-0");
+    assert_eq!(events[0]["involvedObject"]["uid"], "pod-0");
     assert_eq!(events[0]["type"], "Warning");
     assert_eq!((&events[0]["reason"], &events[0]["action"]), (&json!("Something"), &json!("Something")));
-}
-
-#[tokio::test]
-async fn an_event_goes_to_the_api_group_that_the_role_covers() {
-    let server = ApiServer::start().await;
-    server.fail("POST", "events", Fault::Status(403), 1);
-    assert!(Publisher::new(&kube(&server)).publish(&announcement("Something", "one")).await);
-    let event = &server.list("events")[0];
-    assert_eq!(
-        [&event["apiVersion"], &event["message"], &event["involvedObject"]["name"]],
-        ["v1", "one", "kv-0"]
-    );
 }
 
 #[tokio::test]
@@ -415,8 +403,7 @@ async fn an_event_is_tried_again_unless_it_is_refused() {
     for (fault, is_over) in
         [(Fault::Status(500), false), (Fault::Status(429), false), (Fault::Status(403), true)]
     {
-        // A denial is final once both API groups have given it.
-        server.fail("POST", "events", fault.clone(), if is_over { 2 } else { 1 });
+        server.fail("POST", "events", fault.clone(), 1);
         assert_eq!(publisher.publish(&announcement("Something", "one")).await, is_over, "{fault:?}");
     }
     let (announcer, publishing) = Announcer::new(&kube(&server));

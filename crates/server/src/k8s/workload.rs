@@ -126,7 +126,7 @@ impl Kube {
         match answer(claims.get_opt(name)).await {
             // Kubernetes keeps a claim for as long as a pod uses it, so a pod without one has no data.
             Ok(claim) => Ok(claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some())),
-            // The role of an earlier chart does not cover claims.
+            // A role that the user supplies may not cover claims.
             Err(error) if error.is_denial() => Ok(false),
             Err(error) => Err(error),
         }

@@ -14,10 +14,10 @@ pub struct ListedLease {
     /// Who granted it, if that is recorded and the caller is that user or root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// How many keys are attached to it. Members up to 0.1.2 do not say.
+    /// How many keys are attached to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
-    /// Whole seconds until it expires. Secondaries and members up to 0.1.2 do not say.
+    /// Whole seconds until it expires. Secondaries do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_seconds: Option<u64>,
 }

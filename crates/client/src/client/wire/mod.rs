@@ -6,7 +6,6 @@ mod follow;
 mod holdings;
 mod inspection;
 mod keys;
-mod older_members;
 #[cfg(feature = "axum")]
 mod response;
 mod text;
@@ -15,11 +14,6 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-use hyper::header::{self, HeaderName, HeaderValue};
-use hyper::http::response::Parts;
-use serde::{Deserialize, Serialize};
-
-pub use crate::types::{Consistency, WriteOutcome};
 pub use access::{
     AccessChangeReport, AccessDeclaration, AccessKind, AccessRequest, AuthReport, CheckReport, CheckRequest,
     LoginReport, LoginRequest, PermissionEntry, QuotaEntry, QuotaLimits, RoleDeclaration, RoleEntry,
@@ -27,15 +21,19 @@ pub use access::{
 };
 pub use follow::{ALREADY_FORWARDED, FollowAction, FollowReport, FollowRequest, FollowStage};
 pub use holdings::{LeaseListing, ListedLease, UserUsage};
+use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::http::response::Parts;
 pub use inspection::{FolderListing, FolderSize, HistoryPage, KeySize, LeaseTime, StoreUsage};
 pub use keys::{
     ChangeEntry, CompactReport, CompactRequest, CompareRequest, DeleteRequest, DeletedReport, GetRequest,
     KeyEntry, KeyPage, LeaseEntry, LeaseRequest, LeasesReport, OpReport, OpRequest, Operand, PutRequest,
     RelationName, TargetName, TxnReport, TxnRequest, WatchEvent,
 };
+use serde::{Deserialize, Serialize};
 pub use text::Text;
 
 use crate::types::{ClusterId, FeatureLevel, IdempotencyKey, LogIndex, NodeId, Revision, Term};
+pub use crate::types::{Consistency, WriteOutcome};
 
 /// Path before a key.
 pub const KV_PREFIX: &str = "/v1/kv/";
@@ -98,9 +96,8 @@ impl Problem {
         let document: ProblemDocument<'_> = serde_json::from_slice(body)?;
         let seconds =
             head.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-        let reason = document.reason.map(|reason| reason.into_owned().into());
         Ok(Self {
-            reason: reason.or_else(|| older_members::reason(&document.detail).map(Cow::from)),
+            reason: document.reason.map(|reason| reason.into_owned().into()),
             retry_after: seconds.map(Duration::from_secs),
             status: head.status.as_u16(),
             code: document.code.into_owned().into(),

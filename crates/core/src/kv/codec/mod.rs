@@ -19,7 +19,7 @@
 //! Transactions are within each other up to a depth of 8.
 //!
 //! Version 2 is version 1 with a byte 0 behind the version's, for flags that no program knows yet. It needs feature
-//! level 1, which only tests use: so the way to a new encoding is walked before it is needed.
+//! level 1. No request produces it, but a log may hold it.
 //!
 //! Version 128 is version 1 for a command of a migrated log, which is applied differently (`migrated.rs`). It needs level 2.
 //!
@@ -171,6 +171,7 @@ impl Command {
     ///
     /// # Panics
     /// As [`Command::encode`].
+    #[cfg(any(test, feature = "fuzzing"))]
     #[must_use]
     pub fn encode_2(&self) -> Bytes {
         self.encode_behind(&[VERSION_2, 0])
@@ -206,7 +207,7 @@ impl Command {
         }
     }
 
-    /// The reverse of [`Command::encode`] and [`Command::encode_2`]; shares the bytes.
+    /// The reverse of [`Command::encode`], for every version; shares the bytes.
     ///
     /// # Errors
     /// Bytes that no command encodes to.

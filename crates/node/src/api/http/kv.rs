@@ -108,7 +108,7 @@ pub(super) async fn kv_get(call: &Call, request: Request) -> HttpResult {
 
 /// `PUT /v1/kv/{key}`.
 pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
-    let parameters = Parameters::parse(request.uri().query(), &["timeout", "encoding", "lease", "ttl"])?;
+    let parameters = Parameters::parse(request.uri().query(), &["timeout", "lease", "ttl"])?;
     let key = key_of(&request)?;
     // Before the body is read.
     call.service.keys.validate_key(&key)?;
@@ -131,11 +131,7 @@ pub(super) async fn kv_put(call: &Call, request: Request) -> HttpResult {
         (lease, None) => txn.with_lease(lease.unwrap_or(LeaseId::NONE)).into(),
     };
     let command = Command { action, idempotency_key };
-    let written = if parameters.is_encoding_2 {
-        Box::pin(call.service.keys.write_encoding_2(&call.permit, command, deadline)).await?
-    } else {
-        call.service.keys.write(&call.permit, command, deadline).await?
-    };
+    let written = call.service.keys.write(&call.permit, command, deadline).await?;
     let (revision, OpResult::Put { create_revision, version, .. }) = took_effect(written)? else {
         return Err(Problem::internal("a put returned the result of a different operation"));
     };

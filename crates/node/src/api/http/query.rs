@@ -53,8 +53,6 @@ pub(super) struct Parameters {
     pub(super) only_empty: bool,
     pub(super) only_deletes: bool,
     pub(super) is_dry_run: bool,
-    /// Version 2 of the encoding of commands is asked for, which only tests of upgrades do.
-    pub(super) is_encoding_2: bool,
 }
 
 impl Parameters {
@@ -119,7 +117,6 @@ impl Parameters {
                 "count_only" => parameters.count_only = parse_flag("count_only", &value)?,
                 "descending" => parameters.is_descending = parse_flag("descending", &value)?,
                 "dry_run" => parameters.is_dry_run = parse_flag("dry_run", &value)?,
-                "encoding" => parameters.is_encoding_2 = parse_encoding(&value)?,
                 "timeout" => parameters.timeout = Some(parse_timeout(&value)?),
                 _ => return Err(unknown(&name, known)),
             }
@@ -153,15 +150,6 @@ fn parse_flag(name: &str, value: &str) -> Result<bool, Problem> {
         "" | "true" => Ok(true),
         "false" => Ok(false),
         _ => Err(Problem::bad_request(format!("`{name}` is neither `true` nor `false`"))),
-    }
-}
-
-/// `1` or `2`; true for 2.
-fn parse_encoding(value: &str) -> Result<bool, Problem> {
-    match value {
-        "1" => Ok(false),
-        "2" => Ok(true),
-        _ => Err(Problem::bad_request("`encoding` is neither `1` nor `2`")),
     }
 }
 

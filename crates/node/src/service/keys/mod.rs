@@ -143,23 +143,6 @@ impl KeyOps {
         }
     }
 
-    /// As [`KeyOps::write`], in the encoding that only tests of upgrades ask for. It names no principal.
-    pub(crate) async fn write_encoding_2(
-        &self,
-        permit: &Permit,
-        command: Command,
-        deadline: Instant,
-    ) -> Result<TxnResult, RequestError> {
-        let (encoded, submission) = (command.encode_2(), Submission::from(command));
-        let line = self.audit.begin(permit, AuditLevel::Writes, Subject::Submission(&submission));
-        let written = self.proposals.propose(permit, encoded, deadline).await;
-        line.end_about(
-            Subject::Submission(&submission),
-            written.as_ref().map(|result| Some(result.revision)),
-        );
-        written
-    }
-
     /// Records that apply has refused an entry, and adds the permission or quota to the refusal.
     fn end_denied(
         &self,

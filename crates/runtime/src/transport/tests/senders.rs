@@ -130,6 +130,32 @@ async fn nobody_but_its_own_cluster_binds_an_empty_node() {
 }
 
 #[tokio::test]
+async fn a_peer_before_0_1_4_is_refused_with_the_step() {
+    let b = start(&Addresses::default(), "b", 2, member_of(X)).await;
+    let mut client = stranger(&b).await;
+    let hello = |version: &str| proto::HelloRequest {
+        route: Some(proto::Route::new(X, NodeId(1), NodeId(2))),
+        sender: Some(proto::Introduction {
+            name: "a".into(),
+            version: version.into(),
+            ..proto::Introduction::default()
+        }),
+        ..proto::HelloRequest::default()
+    };
+    for version in ["0.1.0", "0.1.3"] {
+        let refusal = client.hello(hello(version)).await.unwrap_err();
+        let message = refusal.message();
+        assert!(
+            message.contains(version) && message.contains("Upgrade all members to 0.1.4 first"),
+            "{message}"
+        );
+    }
+    for version in ["0.1.4", "0.1.30", "1.0.0"] {
+        client.hello(hello(version)).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_leader_that_only_another_member_knows_is_heard() {
     let addresses = Addresses::default();
     let a = start(&addresses, "a", 1, member_of(X)).await;

@@ -6,8 +6,6 @@ use super::*;
 use crate::api::http::routes::{FOR_CLIENTS, REPORTS};
 
 const METHODS: [&str; 4] = ["get", "put", "post", "delete"];
-/// Parameters that only tests use.
-const HIDDEN: [&str; 1] = ["encoding"];
 
 /// What a `$ref` stands for.
 fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
@@ -39,8 +37,7 @@ async fn the_openapi_document_has_every_route_with_its_methods_and_parameters() 
             };
             let (_, detail) = reply.problem(400);
             let known = detail.split("supported: ").nth(1).unwrap_or_else(|| panic!("{path}: {detail}"));
-            let known: BTreeSet<&str> =
-                known.split(", ").filter(|name| *name != "none" && !HIDDEN.contains(name)).collect();
+            let known: BTreeSet<&str> = known.split(", ").filter(|name| *name != "none").collect();
             let described = operation["parameters"].as_array().into_iter().flatten();
             let described = described.map(|parameter| resolve(&document, parameter));
             let described = described.filter(|parameter| parameter["in"] == "query");
