@@ -8,6 +8,7 @@ macro_rules! bugs {
     ($($variant:ident $name:literal $description:literal,)+) => {
         /// A bug of a class that others have shipped, or that is easily made.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[allow(clippy::doc_markdown, reason = "the descriptions are printed as plain text")]
         pub enum Plant {
             $(#[doc = $description] $variant,)+
         }

@@ -63,13 +63,11 @@ impl FolderTally {
             };
             page.keys.into_iter().for_each(|key| self.add(key.entry.key, 1, key.bytes));
             for folder in page.folders {
-                match folder.bytes {
-                    Some(bytes) => self.add(folder.prefix, folder.count, bytes),
-                    None => {
-                        let PrefixUsage { prefix, keys, bytes, .. } =
-                            download(cluster, folder.prefix).await?;
-                        self.add(prefix, keys, bytes);
-                    }
+                if let Some(bytes) = folder.bytes {
+                    self.add(folder.prefix, folder.count, bytes);
+                } else {
+                    let PrefixUsage { prefix, keys, bytes, .. } = download(cluster, folder.prefix).await?;
+                    self.add(prefix, keys, bytes);
                 }
             }
             cursor = page.cursor;

@@ -70,7 +70,6 @@ class Trial:
 
     program: Path
     other: Path | None
-    previous: Path | None
     patience_s: int
     cleanup: contextlib.ExitStack
     cluster: Kuberaft | KuberaftServe = field(init=False)
@@ -79,16 +78,15 @@ class Trial:
     log_paths: list[Path] = field(default_factory=list)
     settings: dict[str, str] = field(default_factory=SETTINGS.copy)
 
-    def start(self, *flags: str, count: int = 3, disks: bool = False, network: bool = False,
-              release: Path | None = None) -> list[int]:
+    def start(self, *flags: str, count: int = 3, disks: bool = False, network: bool = False) -> list[int]:
         """Starts the cluster, ready for those kinds of faults, and returns `by_role`. Flags have the form `--name=value`."""
         settings = self.settings | dict(flag.split("=") for flag in flags)
         arguments = map("=".join, settings.items())
         if network:
-            self.cluster = KuberaftServe(release or self.other or self.program, arguments, count=count)
+            self.cluster = KuberaftServe(self.other or self.program, arguments, count=count)
             self.links = self.cleanup.enter_context(self.cleanup.enter_context(private_network()).linking(self.cluster))
         else:
-            self.cluster = Kuberaft(self.program, arguments, release or self.other, count=count)
+            self.cluster = Kuberaft(self.program, arguments, self.other, count=count)
         if disks:
             self.disks = self.cleanup.enter_context(faulty_disks(self.cluster))
         self.cleanup.enter_context(self.cluster.running())

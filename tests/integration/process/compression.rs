@@ -190,28 +190,15 @@ fn nothing_is_compressed_until_the_upgrade_is_finalized() {
         let backup = directory.join(backup);
         let compressed = [&node.data().join("data/wal"), &node.data().join("data/values"), &backup];
         let backup_format = fs::read(&backup).unwrap()["kuberaft snapshot\n".len()];
-        let found = (node.log().contains("converted the data directory"), backup_format);
-        let found = (found, compressed.map(|path| !frames(path).is_empty()));
+        let found = (backup_format, compressed.map(|path| !frames(path).is_empty()));
         cluster.start_all();
         found
     };
-    assert_eq!(formats(&mut cluster, "before"), ((false, 3), [false; 3]));
+    assert_eq!(formats(&mut cluster, "before"), (3, [false; 3]));
     cluster.insist(&["member", "finalize-upgrade"], &[]);
     until_level(&cluster, FEATURE_LEVEL);
-    assert_eq!(formats(&mut cluster, "after"), ((true, 4), [true; 3]));
+    assert_eq!(formats(&mut cluster, "after"), (4, [true; 3]));
     check(&cluster.nodes[0]);
-}
-
-#[test]
-fn a_new_data_directory_is_not_said_to_be_converted() {
-    let mut cluster = Cluster::start_with(1, &[SHORT_LOG[2]]);
-    until_level(&cluster, FEATURE_LEVEL);
-    write(&cluster);
-    let node = &mut cluster.nodes[0];
-    checkpointed(node);
-    node.stop();
-    assert!(!frames(&node.data().join("data/values")).is_empty(), "it has the newest format");
-    assert!(!node.log().contains("converted"), "{}", node.log());
 }
 
 #[test]

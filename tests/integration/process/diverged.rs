@@ -1,5 +1,4 @@
 //! A replica whose state is another one than that of a majority stops, and the others continue.
-#![cfg_attr(clippy, expect(deprecated, reason = "it reaches the data directory as a released program does"))]
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,5 +1,4 @@
 //! A disk that is really full: a small one in memory, mounted where only one process sees it.
-#![cfg_attr(clippy, expect(deprecated, reason = "it reaches the data directory as a released program does"))]
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,5 @@
 //! An entry in the log that no program can apply: the node halts and says what to do, and `recover --skip` goes around
 //! it.
-#![cfg_attr(clippy, expect(deprecated, reason = "it reaches the data directory as a released program does"))]
 
 use std::ops::ControlFlow;
 use std::path::Path;

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use flate2::read::GzDecoder;
 use kuberaft_client::client::{ClientError, Consistency};
 use serde_json::{Value, json};
 
@@ -172,23 +173,13 @@ fn a_user_logs_in_to_delete_at_a_member_whose_disk_is_low() {
 
 #[test]
 fn a_full_disk_with_the_single_value_file_of_format_6_is_freed_in_place() {
-    // At feature level 3, the directory keeps its format. Less than half of its values are dead, so it is not rewritten.
-    let flags = [&SMALL[..], &["--feature-level=3", "--auto-compaction-retention=0"]].concat();
-    let mut cluster = Cluster::prepare(1, &flags);
+    let mut cluster = Cluster::prepare(1, &SMALL);
     let node = &mut cluster.nodes[0];
-    super::values::unpack(node);
-    node.start();
-    node.ready();
-    for number in 0..400 {
-        node.put(&format!("key-{}", number % 220), value(number)).unwrap();
-    }
-    call(node, "kv/compaction", &json!({"revision": node.status().unwrap().revision})).unwrap();
-    let hash = node.status().unwrap().state_hash;
-    node.stop();
-    assert!(disk_bytes(&node.data().join("data/state-1")) > 100 * MIB);
-
+    // `record-overwritten` made it, with 400 puts of 256 KiB to 220 keys.
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/0.1.0/68e99d8-full.tar.gz");
     let copy = node.home().join("copy");
-    fs::rename(node.data(), &copy).unwrap();
+    tar::Archive::new(GzDecoder::new(fs::File::open(fixture).unwrap())).unpack(&copy).unwrap();
+    assert!(disk_bytes(&copy.join("data/state-1")) >= 100 * MIB);
     let Some(disk) = SmallDisk::hold(node, 256 * MIB) else { return };
     assert!(
         Command::new("cp")
@@ -205,6 +196,9 @@ fn a_full_disk_with_the_single_value_file_of_format_6_is_freed_in_place() {
     until("the single file is gone", || (!disk.path("data/state-1/values").exists()).then_some(()));
     node.restart();
     node.ready();
-    assert_eq!(node.status().unwrap().state_hash, hash);
+    for number in 180..400 {
+        let found = node.get(&format!("key-{}", number % 220), Consistency::Linearizable).unwrap().unwrap();
+        assert!(found.value == "0".repeat((256 << 10) - 3) + &number.to_string(), "put {number}");
+    }
     takes_writes(node);
 }

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::access::check_tenants;
+use super::archive::{archived, archiver};
 use super::released::converge;
 use crate::harness::{Cluster, Node, fail, is_quick, succeed};
 
@@ -257,4 +258,25 @@ fn check_follower(name: &str) {
     assert!(node.fetch("/v1/leases").1.contains(":600"));
     assert!(printed(&["role", "list"]).contains("reader"));
     node.put("new", "value").unwrap();
+}
+
+#[test]
+fn an_archive_of_format_1_is_continued() {
+    let [fixture, ..] = fixtures();
+    let mut cluster = fixture.cluster();
+    let directory = cluster.directory.path().to_owned();
+    fixture.unpack("archive", &directory.join("archive"));
+    let base = archived(&cluster, 0, &[]);
+    cluster.start_all();
+    let _archiver = archiver(&cluster, &[ROOT]);
+    ask(&cluster.nodes[0], &["put", "upgraded", "yes"]);
+    let revision = cluster.nodes[0].status().unwrap().revision.0;
+    assert_eq!(archived(&cluster, revision, &[]), base, "no new base hides a gap");
+
+    let export = |revision: u64| {
+        succeed(&directory, &["export", "--from=archive", &format!("--to-revision={revision}")])
+    };
+    assert_eq!(export(revision), ask(&cluster.nodes[0], &["export", &format!("--revision={revision}")]));
+    let recorded = fixture.expected.revision;
+    assert_eq!(sha256(&export(recorded)), fixture.expected.exports[&recorded]);
 }

@@ -10,7 +10,7 @@ use super::access::{check_tenants, declare_tenants};
 use super::archive::{archived, archiver, start_archiver_at};
 use super::archive_faults::{now, restored, until_restored};
 use super::released::{converge, request};
-use crate::harness::{Cluster, Load, Plan, fail, noise, until};
+use crate::harness::{Cluster, Load, Plan, noise, until};
 
 /// Writes that must be acknowledged in each mixture of versions.
 const WRITES: u64 = 300;

@@ -11,7 +11,10 @@ const NOT_BELOW: &[(&str, &[&str])] = &[
     ("kuberaft-core", &["getrandom", "libc", "rand", "tokio"]),
     ("kuberaft-replica", &["tokio"]),
     ("kuberaft-sim", &["kube", "object_store", "tokio"]),
-    ("kuberaft-client", &["kube", "kuberaft-core", "object_store", "tonic"]),
+    (
+        "kuberaft-client",
+        &["kube", "kuberaft-core", "kuberaft-platform", "object_store", "prometheus", "rcgen", "tonic"],
+    ),
     ("kuberaft-runtime", &["kube", "kuberaft-backup", "kuberaft-node", "kuberaft-sim"]),
     ("kuberaft-node", &["k8s-openapi", "kube", "kuberaft-sim", "object_store"]),
 ];

@@ -8,7 +8,6 @@ use std::path::Path;
 const LAYERS: &[&str] = &[
     "random",
     "time",
-    "rule_settings",
     "oversight",
     "explain",
     "permit",
@@ -31,7 +30,7 @@ const LAYERS: &[&str] = &[
     "promotion",
     "top",
     "health",
-    "facade",
+    "node_service",
     "sample",
 ];
 
@@ -98,9 +97,9 @@ fn no_part_of_the_service_uses_one_above_it() {
 
 #[test]
 fn a_use_of_a_higher_module_is_found() {
-    let facade = ("facade", "pub struct Service {}");
+    let top = ("top", "pub struct Service {}");
     for code in ["use super::{Permit,\n Service};", "fn f(_: &crate::service::Service) {}", "use super::*;"] {
-        assert_eq!(upward_uses(&[("keys", code), facade]).len(), 1, "{code}");
-        assert_eq!(upward_uses(&[facade, ("sample", code)]), [""; 0]);
+        assert_eq!(upward_uses(&[("keys", code), top]).len(), 1, "{code}");
+        assert_eq!(upward_uses(&[top, ("sample", code)]), [""; 0]);
     }
 }

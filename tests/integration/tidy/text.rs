@@ -19,8 +19,8 @@ const RULES: &[Rule] = &[
             "Inbox",
             "RunningReplica",
             "driver::start",
+            "kuberaft_raft",
             "kuberaft_replica",
-            "raft::",
             "replica::",
             "start_on_disk",
             "storage::",
@@ -81,18 +81,18 @@ const RULES: &[Rule] = &[
             "/service/oversight.rs",
         ],
         except: &[
-            "/server/supervising/mod.rs",
+            "/lifecycle/supervising/mod.rs",
             // No replica runs yet, or it is about to stop.
-            "/server/data.rs",
-            "/server/hand_over.rs",
-            "/server/overtaken.rs",
-            "/server/repair/",
-            "/server/seeding.rs",
-            "/server/serving.rs",
+            "/lifecycle/data.rs",
+            "/lifecycle/hand_over.rs",
+            "/lifecycle/overtaken.rs",
+            "/lifecycle/repair/",
+            "/lifecycle/seeding.rs",
+            "/lifecycle/serving.rs",
             // These announce and apply what others have decided.
-            "/server/access.rs",
-            "/server/kubernetes/",
-            "/server/ready.rs",
+            "/lifecycle/access.rs",
+            "/lifecycle/kubernetes/",
+            "/lifecycle/ready.rs",
         ],
         applies_to_tests: false,
     },
@@ -149,10 +149,37 @@ const RULES: &[Rule] = &[
             // Scratch memory of the library, on which no result depends.
             "/values/compression.rs",
             "/logging/filter.rs",
-            "/compat/run.rs",
             "/storage/files.rs",
             "/sync_file_range.rs",
         ],
+        applies_to_tests: false,
+    },
+    Rule {
+        reason: "no code is kept for old programs: change the callers, and give the step in the changelog",
+        words: &["mod compat", "#[deprecated"],
+        within: &[".rs"],
+        except: &[],
+        applies_to_tests: true,
+    },
+    Rule {
+        reason: "only a published library hides items from its users",
+        words: &["mod internal", "doc(hidden)"],
+        within: &["crates/"],
+        except: &["crates/client/", "crates/raft/", "crates/types/"],
+        applies_to_tests: true,
+    },
+    Rule {
+        reason: "Raft's own defaults know nothing of the store: use `consensus::raft_settings`",
+        words: &["Settings::default()"],
+        within: &["crates/replica/", "crates/runtime/", "crates/sim/"],
+        except: &[],
+        applies_to_tests: true,
+    },
+    Rule {
+        reason: "`paper` reaches the product only through `product/hooks.rs`",
+        words: &["product."],
+        within: &["crates/raft/src/paper/"],
+        except: &[],
         applies_to_tests: false,
     },
     Rule {
@@ -164,13 +191,6 @@ const RULES: &[Rule] = &[
     },
 ];
 
-/// With `-D warnings`, this makes clippy fail wherever the product uses an item of the module.
-const COMPAT_ATTRIBUTE: &str =
-    r#"#[cfg_attr(clippy, deprecated = "kept for released programs; the product uses the internal item")]"#;
-
-/// Files that allow `deprecated` for a dependency's items: rustls's provider for ring, and a key type of age.
-const OTHER_DEPRECATIONS: &[&str] = &["crates/client/src/tls/certificates.rs", "/keyring.rs"];
-
 /// Where a member decides, and the files in there that only show what they read. One parses a number, and one words a diagnosis.
 const DECIDING: &[&str] = &[
     "crates/core/src/",
@@ -179,8 +199,7 @@ const DECIDING: &[&str] = &[
     "crates/node/src/service/",
     "crates/server/src/",
 ];
-const SHOWING: &[&str] =
-    &["/driver/handle/internal.rs", "/load.rs", "/membership/workload.rs", "/transport/dial.rs"];
+const SHOWING: &[&str] = &["/load.rs", "/membership/workload.rs", "/transport/dial.rs"];
 
 /// Returns the files below `folder` that are text, with their paths from the root.
 fn read(folder: &str) -> Vec<(String, String)> {
@@ -216,26 +235,6 @@ fn product_lines(path: &str, lines: &[&str]) -> usize {
     let starts_tests =
         |pair: &[&str]| pair[0] == "#[cfg(test)]" && mentions(pair[1], "mod") && pair[1].ends_with('{');
     lines.windows(2).position(starts_tests).unwrap_or(lines.len())
-}
-
-fn compat_violation(path: &str, lines: &[&str], at: usize) -> Option<&'static str> {
-    let line = lines[at];
-    if mentions(line, "mod compat") {
-        let is_declared = line == "mod compat;" && lines[at - 1] == COMPAT_ATTRIBUTE;
-        return (!is_declared).then_some("`compat` is a private module, below `COMPAT_ATTRIBUTE`");
-    }
-    // rustfmt puts the lints of a long attribute on lines of their own.
-    let is_in_attribute = line.starts_with('#') || line == "deprecated,";
-    let names_lint =
-        ["deprecated)", "deprecated,", "warnings)", "warnings,"].iter().any(|lint| mentions(line, lint));
-    let is_outer = !line.starts_with("#!");
-    let item = lines[at..].iter().find(|line| !line.starts_with(['#', '/']));
-    let is_allowed = is_outer && item.is_some_and(|item| item.starts_with("pub use "))
-        || line.contains("test")
-        || path.contains("/compat")
-        || OTHER_DEPRECATIONS.iter().any(|part| path.contains(part));
-    (is_in_attribute && names_lint && !is_allowed)
-        .then_some("only re-exports and tests may allow `deprecated`")
 }
 
 /// Metrics and sentences are outputs: a series may be dropped or reset, and a sentence reworded.
@@ -289,11 +288,12 @@ fn violations(path: &str, text: &str) -> Vec<String> {
             .iter()
             .filter(|rule| is_product || rule.applies_to_tests)
             .filter(|rule| rule.words.iter().any(|word| line.contains(word.trim()) && mentions(line, word)));
-        let compat = is_product
-            .then(|| compat_violation(path, &lines, at).or_else(|| decision_violation(path, &lines, at)))
-            .flatten();
+        let decision = is_product.then(|| decision_violation(path, &lines, at)).flatten();
         found.extend(
-            broken.map(|rule| rule.reason).chain(compat).map(|reason| format!("{path}:{}: {reason}", at + 1)),
+            broken
+                .map(|rule| rule.reason)
+                .chain(decision)
+                .map(|reason| format!("{path}:{}: {reason}", at + 1)),
         );
     }
     found
@@ -304,12 +304,8 @@ fn the_source_follows_the_rules() {
     let files: Vec<_> =
         ["bench", "crates", "scripts", "src", "tests", "ui"].into_iter().flat_map(read).collect();
     // A move must not switch a rule off.
-    for part in RULES
-        .iter()
-        .flat_map(|rule| rule.within.iter().chain(rule.except))
-        .chain(OTHER_DEPRECATIONS)
-        .chain(DECIDING)
-        .chain(SHOWING)
+    for part in
+        RULES.iter().flat_map(|rule| rule.within.iter().chain(rule.except)).chain(DECIDING).chain(SHOWING)
     {
         assert!(files.iter().any(|(path, _)| path.contains(part)), "no path has `{part}`");
     }
@@ -319,9 +315,12 @@ fn the_source_follows_the_rules() {
 
 #[test]
 fn each_rule_tells_a_bad_snippet_from_a_good_one() {
-    let compat = format!("{COMPAT_ATTRIBUTE}\nmod compat;");
     for (path, bad, good) in [
-        ("crates/node/src/api/a.rs", "use crate::{kv, raft::Raft};", "use kuberaft::kv; \n// raft::Raft"),
+        (
+            "crates/node/src/api/a.rs",
+            "use kuberaft_raft::Raft;",
+            "use kuberaft_core::kv; \n// kuberaft_raft::Raft",
+        ),
         ("crates/node/src/service/a.rs", "use crate::driver::Inbox;", "use crate::driver::Handle;"),
         ("crates/node/src/service/a.rs", "use tonic::Code;", "#[cfg(test)]\nmod tests {\nuse tonic::Code;"),
         ("crates/node/src/credentials/a.rs", "crate::service::f();", "peer_service::f();"),
@@ -343,14 +342,10 @@ fn each_rule_tells_a_bad_snippet_from_a_good_one() {
         ("crates/sim/tests/a.rs", "#![allow(unsafe_code)]", "#![allow(dead_code)]"),
         ("crates/sim/src/a.rs", "    static A: u8 = 0;", "const A: &'static str = \"a static list\";"),
         ("tests/e2e/run", "pkill kuberaft", "kill $pid"),
-        ("crates/core/src/lib.rs", "mod compat;", &compat),
-        ("src/cli/a.rs", "#[expect(deprecated)]\nfn f() {}", "#[expect(deprecated)]\npub use a::B;"),
-        ("src/cli/a.rs", "#![allow(deprecated)]\npub use a::B;", "#![cfg_attr(test, allow(deprecated))]"),
-        (
-            "src/cli/a.rs",
-            "#[allow(\n    deprecated,\n)]\nfn f() {}",
-            "#[deprecated(note = \"a\")]\nfn f() {}",
-        ),
+        ("crates/core/src/lib.rs", "mod compat;", "mod compaction;"),
+        ("crates/core/src/lib.rs", "pub mod internal {", "pub mod interval {"),
+        ("crates/sim/src/a.rs", "let raft = Settings::default();", "let own = DriverSettings::default();"),
+        ("crates/raft/src/paper/a.rs", "self.node().product.skipped += 1;", "self.on_election_timer(now);"),
     ] {
         assert_eq!(violations(path, &format!("//! A.\n{bad}")).len(), 1, "{bad}");
         assert_eq!(violations(path, &format!("//! A.\n{good}")), [""; 0], "{good}");

@@ -150,6 +150,7 @@ impl Authorities {
     }
 
     /// Refuses every chain with one of these serial numbers.
+    #[must_use]
     pub fn revoking(self, revoked: BTreeSet<Vec<u8>>) -> Self {
         Self { revoked, ..self }
     }

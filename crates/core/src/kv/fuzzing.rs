@@ -162,6 +162,9 @@ fn restored(revision: Revision, records: impl IntoIterator<Item = StateRecord>) 
 
 /// The store answers as the model does, its digest depends on the content alone, and its records make it again. A replica
 /// that is often restored from its records remains equal to it.
+///
+/// # Panics
+/// If one of these does not hold.
 pub fn commands(data: &[u8]) {
     let mut input = Input::new(data);
     let (mut store, mut records, mut model) = (Store::default(), Vec::new(), Model::default());

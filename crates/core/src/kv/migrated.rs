@@ -131,6 +131,9 @@ impl MigratedState {
     }
 
     /// Adds the next record, or returns why no old state has it.
+    ///
+    /// # Errors
+    /// The record is out of order, or of a kind that came later.
     pub fn add_record(&mut self, record: StateRecord) -> Result<(), &'static str> {
         match &record {
             StateRecord::Row(row) => {
@@ -191,6 +194,9 @@ impl MigratedState {
     }
 
     /// Returns the state, or an error if the rows did not reach its revision.
+    ///
+    /// # Errors
+    /// The last row is missing.
     pub fn finish(self) -> Result<Store, &'static str> {
         if self.last_row == self.store.revision() { Ok(self.store) } else { Err("the last row is missing") }
     }

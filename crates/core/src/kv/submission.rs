@@ -112,6 +112,9 @@ impl View {
 
 impl Store {
     /// Applies a submission without a bound.
+    ///
+    /// # Errors
+    /// The submission is refused.
     pub fn execute(
         &mut self,
         level: FeatureLevel,

@@ -91,6 +91,9 @@ pub(crate) fn next_rollout_step(
 }
 
 /// No decision removes a member that should stay, evicts a pod that is not there, or adds a node that was removed permanently.
+///
+/// # Panics
+/// If one does.
 pub fn decisions(data: &[u8]) {
     let mut input = Input::new(data);
     if input.below(4) == 0 {

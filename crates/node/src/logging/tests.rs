@@ -168,3 +168,18 @@ fn each_released_path_of_the_driver_selects_its_lines() {
         assert!(sink.text().ends_with(" kuberaft::driver: wanted\n"), "{filter}: {}", sink.text());
     }
 }
+
+#[test]
+fn a_module_with_another_name_in_its_crate_keeps_its_public_path() {
+    let sink = Sink::default();
+    let lines = Lines::start(sink.clone()).unwrap();
+    let filter = parse_filter("warn,kuberaft::server::ready=debug").unwrap();
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(lines.clone());
+    tracing::subscriber::with_default(subscriber.with_ansi(false).finish(), || {
+        tracing::debug!(target: "kuberaft_server::lifecycle::ready", "wanted");
+        tracing::debug!(target: "kuberaft_server::lifecycle::data", "unwanted");
+    });
+    assert!(lines.flush(PATIENCE));
+    let text = sink.text();
+    assert!(text.ends_with(" kuberaft::server::ready: wanted\n") && text.lines().count() == 1, "{text}");
+}

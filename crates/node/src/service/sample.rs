@@ -60,6 +60,7 @@ impl Service {
 
     /// Watches threads that a test plays.
     #[cfg(test)]
+    #[must_use]
     pub fn watch_sample_threads(&self) -> kuberaft_runtime::supervision::ThreadMonitor {
         let threads = kuberaft_runtime::supervision::ThreadMonitor::default();
         self.watch_threads(threads.clone());

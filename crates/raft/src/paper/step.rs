@@ -126,7 +126,7 @@ impl Raft {
                 self.on_snapshot_received(now, StagedSnapshot { from, term, session, snapshot, staged }, out);
             }
             Event::Loaded { .. } | Event::SpaceLow | Event::SpaceFreed => {
-                self.on_product_event(now, event, out)
+                self.on_product_event(now, event, out);
             }
         }
         self.count_own_vote(now, out);
@@ -332,7 +332,7 @@ impl Raft {
             Message::Signal(Signal::TimeoutNow { term }) => self.on_timeout_now(now, term, out),
             Message::Signal(Signal::Removed { index }) => self.node.on_removed(from, index, out),
             Message::Signal(signal @ (Signal::StateDigests { .. } | Signal::LostData { .. })) => {
-                self.node.on_product_signal(from, signal, out)
+                self.node.on_product_signal(from, signal, out);
             }
         }
     }

@@ -525,11 +525,13 @@ impl Apply {
     }
 
     /// Returns whether the state has all entries that apply was given. If not, no read may be served from it.
+    #[must_use]
     pub fn is_current(&self) -> bool {
         self.standing == ApplyStanding::Current
     }
 
     /// Returns whether a batch takes only microseconds: it is small, and would find nothing to wait for, and no deferred work.
+    #[must_use]
     pub fn is_light(&self, inputs: &[ApplyInput]) -> bool {
         self.is_current() && light_batch_time(inputs).is_some_and(|time| self.store.is_at_rest(time))
     }

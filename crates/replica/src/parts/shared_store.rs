@@ -160,6 +160,9 @@ impl SharedStore {
     }
 
     /// Changes the state. Readers wait until `change` returns or releases them. Only one thread may call this.
+    ///
+    /// # Panics
+    /// If there is no state.
     pub fn change<T>(&self, change: impl FnOnce(&mut StoreWriter<'_>) -> T) -> T {
         let slot = self.slot_mut();
         assert!(slot.unloaded.is_none(), "the state is changed while a snapshot loads");
@@ -175,6 +178,9 @@ impl SharedStore {
     }
 
     /// Frees the state, and then replaces it with the result of `load`. After an error, there is no state.
+    ///
+    /// # Errors
+    /// Those of `load`.
     pub fn reload(&self, load: impl FnOnce() -> Result<Store, StorageError>) -> Result<(), StorageError> {
         let mut slot = self.slot_mut();
         slot.unloaded = Some(StoreSummary::of(&slot.store));

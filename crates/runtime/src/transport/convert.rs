@@ -98,7 +98,7 @@ impl proto::Route {
 
 /// What the message takes on the wire at most, in bytes; exact within a few bytes an item, unless values are compressed.
 pub(super) fn size_bytes(message: &Message) -> usize {
-    let MessageSize { items, bytes } = message_size(&message);
+    let MessageSize { items, bytes } = message_size(message);
     bytes + (items + 2) * ITEM_OVERHEAD_BYTES
 }
 

@@ -104,6 +104,9 @@ fn handle(core: &mut Core, now: Instant, events: impl IntoIterator<Item = Event>
 
 /// Frames from other members, checked as the transport checks them: refused, or taken by a follower or leader without a
 /// panic and without harm to what is committed.
+///
+/// # Panics
+/// If that does not hold.
 pub fn frames(data: &[u8]) {
     let mut input = Input::new(data);
     let mut now = Instant(1_000_000);

@@ -32,7 +32,7 @@ pub(super) struct RetiredPeer {
 pub(super) fn check_version(peer: Option<&proto::Introduction>) -> Result<(), RetiredPeer> {
     let Some(peer) = peer else { return Ok(()) };
     match RETIRED_VERSIONS.into_iter().find(|version| *version == peer.version) {
-        Some(version) => Err(RetiredPeer { name: shown_name(&peer.name).to_string(), version }),
+        Some(version) => Err(RetiredPeer { name: shown_name(&peer.name), version }),
         None => Ok(()),
     }
 }

@@ -1,17 +1,14 @@
 //! What the peer port does for a damaged member: it says how sound this one is, and sends values.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{BoxStream, StreamExt};
 use kuberaft_core::kv::{PeerCopy, ValueName, copy_for_peer};
 use kuberaft_core::supervisor::{MemberState, News, Soundness};
 use kuberaft_platform::metrics::Metrics;
 use kuberaft_types::{NodeId, Revision, RowRevision};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::convert::GRPC_BYTES_MAX;
@@ -20,9 +17,7 @@ use super::proto::value_copy::Outcome;
 use super::proto::{self};
 use super::repair_client::{FOREIGN, STARTING};
 use super::service::PeerService;
-use super::snapshot_convert::{chunk_to_wire, header_to_wire};
 use crate::driver::{Handle, SupervisedReplica, replica_facts};
-use crate::time_slice::in_background;
 
 /// Within the time that the asker waits for a response.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use kuberaft_client::client::internal::TopReport;
 use kuberaft_types::NodeId;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::dial::{self, DialError};
 use super::incoming::PeerConnection;

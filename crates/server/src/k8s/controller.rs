@@ -1,7 +1,7 @@
 //! A member's work in Kubernetes: members follow the StatefulSet, pods follow their template, the label follows the leader.
 //! [`Steering`] decides; this reads the release anew for each step, and carries it out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;

@@ -24,11 +24,13 @@ impl Recovery {
     }
 
     /// Returns the entry that removed the node, if this is the data that it then set aside.
+    #[must_use]
     pub fn removed_by(&self) -> Option<LogIndex> {
         self.removed_by
     }
 
     /// Does what is left of a recovery that was interrupted after it had replaced the data, which this one has surveyed.
+    #[must_use]
     pub fn conclude(self) -> RecoveryOutcome {
         let before = Some(self.root.join("data.before-recovery")).filter(|before| before.exists());
         RecoveryOutcome { before, warning: Ownership::of(&self.root).and_then(|owner| owner.restore()) }

@@ -58,7 +58,6 @@ fn planted_bugs_in_the_archive_are_caught() {
         let mut seeds = (first..500).chain(0..first);
         let caught = seeds.find(|seed| run_with(&plan(*seed), Some(bug), false).failure.is_some());
         let seed = caught.unwrap_or_else(|| panic!("{bug:?} is not caught"));
-        println!("seed {seed} catches {bug:?}");
         assert_eq!(run_archive(&plan(seed), false).failure, None, "seed {seed} fails without {bug:?}, too");
     }
 }

@@ -1,13 +1,8 @@
 //! `Store::range` against a sorted list.
 
-use std::sync::Arc;
-
-use kuberaft_client::store::internal::{Dial, Dialing};
-use kuberaft_client::store::{RangeRequest, Store, put};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, duplex, split};
+use kuberaft_client::store::{RangeRequest, put};
 
 use super::world::World;
-use crate::apps::access::AppClient;
 
 async fn numbers(request: RangeRequest) -> Vec<usize> {
     let entries = request.await.unwrap().entries;

@@ -360,6 +360,9 @@ impl Row {
     }
 
     /// Returns the whole row, and may wait for the disk.
+    ///
+    /// # Errors
+    /// The value cannot be read.
     pub fn whole(&self) -> Result<Self, ValueError> {
         let mut rows = [self.clone()];
         load_rows(&mut rows, Caching::Fill)?;
@@ -368,6 +371,9 @@ impl Row {
     }
 
     /// Returns a stub if the value has at least `bytes_min`. It keeps the whole row until it is given a place.
+    ///
+    /// # Panics
+    /// Never: no value has 4 GiB.
     #[must_use]
     pub fn stubbed(self, bytes_min: usize) -> Self {
         if self.is_stub() {

@@ -254,6 +254,9 @@ impl View {
     }
 
     /// Runs a read that may load stubs.
+    ///
+    /// # Errors
+    /// A value cannot be read.
     pub fn loading<T>(self, read: impl FnOnce(&Self) -> T) -> Result<T, ValueError> {
         Store::of(self).loading(|store| read(store))
     }
@@ -282,6 +285,9 @@ impl Store {
     }
 
     /// Runs `work`, which may load stubs, on a fork. The store stays as it was if a load fails.
+    ///
+    /// # Errors
+    /// A value cannot be read.
     pub fn loading<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> Result<T, ValueError> {
         let (mut fork, failure) = (self.fork(), Arc::new(OnceLock::new()));
         fork.now.read_failure = Some(Arc::clone(&failure));

@@ -294,6 +294,7 @@ pub struct MemoryPort(Arc<CheckedRoutes>);
 #[cfg(any(test, feature = "fuzzing"))]
 impl MemoryPort {
     /// A client port with the default settings.
+    #[must_use]
     pub fn new(service: &Arc<Service>) -> Self {
         // Pings go by the system's clock, and a test may run on another one.
         let connections =

@@ -25,6 +25,9 @@ fn runtime() -> &'static Runtime {
 }
 
 /// Whatever a client sends, it gets no answer that says that the server is wrong.
+///
+/// # Panics
+/// If it does.
 pub fn http(data: &[u8]) {
     static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _turn = TURN.lock();

@@ -124,11 +124,8 @@ impl KeyOps {
             permit.trace.enter(RequestStage::Source);
             forwarding.await
         } else {
-            if self
-                .local
-                .handle()
-                .is_ok_and(|replica| may_compress(self.local.settings.compresses, replica, &encoded))
-            {
+            let compresses = self.local.settings.compresses;
+            if self.local.handle().is_ok_and(|replica| may_compress(compresses, replica, &encoded)) {
                 encoded = Box::pin(compressed(encoded)).await;
             }
             encoded = self.proposals.bounded(permit, encoded);

@@ -82,6 +82,9 @@ impl Replay {
     }
 
     /// As [`Self::begin`], with the large values in files in `scratch`.
+    ///
+    /// # Errors
+    /// The backup is damaged or unreadable, or `scratch` cannot be written.
     pub fn begin_with(
         backup: &mut dyn Read,
         goal: ReplayGoal,

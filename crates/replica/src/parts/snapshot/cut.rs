@@ -113,6 +113,9 @@ impl fmt::Debug for Cut {
 #[cfg(any(test, feature = "fuzzing"))]
 impl Cut {
     /// For tests: the state of so many keys with values of 60,000 bytes, at this entry, for node 2.
+    ///
+    /// # Panics
+    /// If a put is refused.
     #[must_use]
     pub fn sample(keys: u64, term: Term, position: kuberaft_types::LogPosition) -> Self {
         use kuberaft_core::kv::{Condition, Store, Txn};

@@ -226,6 +226,9 @@ impl Save {
 #[cfg(any(test, feature = "fuzzing"))]
 impl Save {
     /// For tests: how many keys a whole file holds.
+    ///
+    /// # Panics
+    /// If the file is damaged.
     #[must_use]
     pub fn keys_in(file: &[u8]) -> usize {
         SnapshotReader::open(file).expect("a whole backup").store().expect("a sound backup").staging.len()

@@ -34,6 +34,9 @@ impl StagingArea for Store {
 
 impl SnapshotReader<&[u8]> {
     /// Reads the file's state into memory.
+    ///
+    /// # Errors
+    /// The file is damaged.
     pub fn store(&mut self) -> Result<ReceivedSnapshot<Store>, FileError> {
         self.restore(Store::at(self.about().revision))
     }
@@ -141,6 +144,9 @@ fn sealed(input: &mut Input<'_>) -> Vec<u8> {
 }
 
 /// A small state as a leader cuts it.
+///
+/// # Panics
+/// If a command is refused.
 pub fn cut() -> Cut {
     let mut store = Store::default();
     for index in 1..=6_u8 {

@@ -43,7 +43,7 @@ mod remade;
 mod set_aside;
 pub(super) mod unfinished;
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -77,23 +77,15 @@ pub use super::data_dir::overtaken::{
 pub use super::data_dir::set_aside::open_removed;
 use super::descriptors::wait_for;
 use super::files::OsFiles;
-use super::state::{Database, SledStore, ValueLayout};
+use super::state::{Database, SledStore};
 use super::wal::{Options, Owner, Wal};
 use super::{Lock, StorageError, legacy};
 
-/// The newest layout of the directory.
-const NEWEST_FORMAT: u32 = 10;
-/// That of a new directory, whose cluster may still go back to a release that reads no later one.
-const FORMAT: u32 = 8;
-/// The formats that differ only in how the state is stored. A directory keeps its own until [`raise_value_layout`].
-const VALUE_LAYOUTS: [(u32, ValueLayout); 6] = [
-    (5, ValueLayout::Inline),
-    (6, ValueLayout::Single),
-    (7, ValueLayout::Files),
-    (FORMAT, ValueLayout::Digests),
-    (9, ValueLayout::Compressed),
-    (NEWEST_FORMAT, ValueLayout::Deltas),
-];
+/// The format that this version writes.
+const FORMAT: u32 = 10;
+/// Each of these only adds to what the state of the one before may hold, so raising the number is all the migration that they need.
+/// The store then moves their large values in the background; see `state/large_values.rs`.
+const FORMATS: RangeInclusive<u32> = 5..=FORMAT;
 const IDENTITY: &str = "identity";
 const INTENT: &str = "bootstrap_intent";
 
@@ -224,7 +216,9 @@ impl DataDir {
             database = Database::open_existing(&data.join("sled"))?;
             identity = read_identity(&database, &data)?;
         }
-        Self::at(data, lock, database, identity, options)
+        let mut opened = Self::at(data, lock, database, identity, options)?;
+        opened.raise_format()?;
+        Ok(opened)
     }
 
     fn at(
@@ -240,6 +234,20 @@ impl DataDir {
         log_place::lock_linked(&opened.data, &mut opened.lock)?;
         opened.settle_cluster()?;
         Ok(opened)
+    }
+
+    /// Makes earlier programs refuse the directory, before anything is written that they cannot read.
+    fn raise_format(&mut self) -> Result<(), StorageError> {
+        let from = self.identity.format;
+        if from < FORMAT {
+            self.record_identity(Identity { format: FORMAT, ..self.identity.clone() })?;
+            tracing::info!(
+                from,
+                to = FORMAT,
+                "converted the data directory; releases that do not know this format cannot open it"
+            );
+        }
+        Ok(())
     }
 
     /// What was done to the data other than by a running node, the oldest first.
@@ -286,6 +294,9 @@ impl DataDir {
     }
 
     /// Deletes the data of a node that has never had a cluster, so that a restore can take its place. Returns the lock.
+    ///
+    /// # Errors
+    /// [`StorageError::Identity`] if it has had a cluster; [`StorageError::Disk`].
     pub fn into_empty(self) -> Result<Lock, StorageError> {
         if self.identity.cluster_id.is_some() || self.intent.is_some() {
             return Err(StorageError::Identity {
@@ -443,47 +454,13 @@ struct StoredFormat {
     format: u32,
 }
 
-fn layout_of(format: u32) -> Option<ValueLayout> {
-    VALUE_LAYOUTS.into_iter().find(|(known, _)| *known == format).map(|(_, layout)| layout)
-}
-
-/// Returns where the directory's format has large values.
-pub(super) fn value_layout(database: &Database) -> Result<ValueLayout, StorageError> {
-    let stored = database.get::<StoredFormat>(IDENTITY)?;
-    Ok(stored.and_then(|stored| layout_of(stored.format)).unwrap_or(ValueLayout::Inline))
-}
-
-/// Raises the directory to the format of `wanted`, durably, so that earlier programs refuse it. Returns the layout that it has
-/// now. No [`DataDir`] may be open: it would write its own identity again. For a directory that `is_new`, this is
-/// only the last step of making it, and is not logged.
-pub(super) fn raise_value_layout(
-    database: &Database,
-    wanted: ValueLayout,
-    is_new: bool,
-) -> Result<ValueLayout, StorageError> {
-    let is_earlier = |identity: &Identity| layout_of(identity.format).is_some_and(|layout| layout < wanted);
-    if let Some(identity) = database.get::<Identity>(IDENTITY)?.filter(is_earlier)
-        && let Some((format, _)) = VALUE_LAYOUTS.into_iter().find(|(_, layout)| *layout == wanted)
-    {
-        database.put(IDENTITY, &Identity { format, ..identity })?;
-        database.flush()?;
-        if !is_new {
-            tracing::info!(
-                format,
-                "converted the data directory; releases that do not know this format cannot open it"
-            );
-        }
-    }
-    value_layout(database)
-}
-
 pub(super) fn read_identity(database: &Database, data: &Path) -> Result<Identity, StorageError> {
     let layout: Option<StoredFormat> = database.get(IDENTITY)?;
     let Some(StoredFormat { format }) = layout else {
         return Err(StorageError::damaged(&data.join("sled"), "the node's identity is missing"));
     };
-    if layout_of(format).is_none() && format != legacy::DIRECTORY_FORMAT {
-        return Err(StorageError::Format { path: data.to_owned(), found: format, supported: NEWEST_FORMAT });
+    if !FORMATS.contains(&format) && format != legacy::DIRECTORY_FORMAT {
+        return Err(StorageError::Format { path: data.to_owned(), found: format, supported: FORMAT });
     }
     Ok(database.get(IDENTITY)?.expect("read a moment ago"))
 }

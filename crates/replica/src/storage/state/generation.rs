@@ -16,7 +16,7 @@ use kuberaft_types::internal::Backoff;
 
 use super::blocks::{Block, BlockReader, DecodeRecord, Last, first_key};
 use super::database::{Database, guarded, trim_cache};
-use super::large_values::{LargeValues, ValueLayout};
+use super::large_values::LargeValues;
 use super::value_files::{Located, ValueFiles};
 use super::values::{BlockItem, RowStub, VALUES, large_row};
 use super::{Contents, Recorded};
@@ -62,14 +62,9 @@ pub(super) struct Generation {
 
 impl Generation {
     /// Makes an empty one. Whether it is there after a crash is open until [`Generation::seal`].
-    pub(super) fn create(
-        data: &Path,
-        number: u64,
-        layout: ValueLayout,
-        files: ValueFiles<OsFiles>,
-    ) -> Result<Self, StorageError> {
+    pub(super) fn create(data: &Path, number: u64, files: ValueFiles<OsFiles>) -> Result<Self, StorageError> {
         let path = path(data, number);
-        let values = LargeValues::open(&path, layout, 0, files)?;
+        let values = LargeValues::open(&path, 0, files)?;
         let made =
             Database::open(&path).and_then(|database| Self::new(number, path.clone(), database, values));
         if made.is_err() {
@@ -85,7 +80,6 @@ impl Generation {
     pub(super) fn open(
         (data, value_directory): (&Path, &Path),
         number: u64,
-        layout: ValueLayout,
         since: &Recorded,
         repairs: bool,
     ) -> Result<(Self, Recorded), StorageError> {
@@ -103,9 +97,9 @@ impl Generation {
         };
         // Only a stub with a digest can do without its file, and only if there is a member to ask.
         let has_peers = newest.configuration.members().len() > 1;
-        let tolerates = repairs && has_peers && layout >= ValueLayout::Digests && single_bytes == 0;
+        let tolerates = repairs && has_peers && single_bytes == 0;
         let files = ValueFiles::open_tolerant(OsFiles, value_directory, files, tolerates)?;
-        let values = LargeValues::open(&path, layout, single_bytes, files)?;
+        let values = LargeValues::open(&path, single_bytes, files)?;
         let mut generation = Self::new(number, path, database, values)?;
         generation.written = newest.contents;
         generation.begin_behind(&newest);
@@ -127,8 +121,7 @@ impl Generation {
     /// Reads and verifies all blocks in `database`, without their large values.
     pub(super) fn contents_of(database: Database) -> Result<Contents, StorageError> {
         let path = database.path().to_owned();
-        let values =
-            LargeValues::open(&path, ValueLayout::Inline, 0, ValueFiles::open(OsFiles, &path, &[])?)?;
+        let values = LargeValues::open(&path, 0, ValueFiles::open(OsFiles, &path, &[])?)?;
         let generation = Self::new(0, path, database, values)?;
         Ok(generation.read_blocks(0, u64::MAX, StateRecord::decode, &mut drop)?.contents)
     }
@@ -158,14 +151,10 @@ impl Generation {
     }
 
     /// What `record` adds to the blocks, and to the large values.
-    pub(super) fn sizes(&self, record: &StateRecord) -> (usize, usize) {
-        match large_row(record).filter(|_| self.values.layout != ValueLayout::Inline) {
+    pub(super) fn sizes(record: &StateRecord) -> (usize, usize) {
+        match large_row(record) {
             Some(row) => {
-                let in_file = if self.values.layout >= ValueLayout::Files {
-                    usize::try_from(row.stored_len().0).unwrap_or(usize::MAX)
-                } else {
-                    row.value_len()
-                };
+                let in_file = usize::try_from(row.stored_len().0).unwrap_or(usize::MAX);
                 (RowStub::size_for(record, row.value_len()), in_file)
             }
             None => (record.size_bytes(), 0),
@@ -182,7 +171,7 @@ impl Generation {
         if !self.last.advance(record) {
             return Ok(false);
         }
-        let stub = large_row(record).map(|row| self.values.push(row)).transpose()?.flatten();
+        let stub = large_row(record).map(|row| self.values.files.push(row)).transpose()?;
         self.add_to_block(record, stub.as_ref()).map(|()| true)
     }
 
@@ -201,11 +190,6 @@ impl Generation {
             self.write_block()?;
         }
         match stub {
-            Some(stub) if self.values.layout < ValueLayout::Digests => {
-                let mut stub = stub.clone();
-                stub.digest = None;
-                self.block.push_stub(&stub);
-            }
             Some(stub) => self.block.push_stub(stub),
             None => self.block.push(record),
         }
@@ -234,13 +218,8 @@ impl Generation {
     /// Makes what was written durable.
     pub(super) fn flush(&mut self) -> Result<(), StorageError> {
         self.write_block()?;
-        self.values.flush()?;
+        self.values.files.flush()?;
         self.database.flush()
-    }
-
-    /// Evicts the flushed values from the page cache.
-    pub(super) fn forget_cached_values(&self) {
-        self.values.single.forget_cached_before(self.values.single.size_bytes());
     }
 
     /// Makes what was written durable, and the directory itself.
@@ -258,9 +237,9 @@ impl Generation {
     pub(super) fn commit(&mut self, mut recorded: Recorded) -> Result<Recorded, StorageError> {
         self.write_block()?;
         // Before sled gets the record: it may write it at any time.
-        self.values.flush()?;
+        self.values.files.flush()?;
         recorded.contents = self.written;
-        recorded.values = self.values.recorded();
+        recorded.values = Some(self.values.recorded());
         self.database.put(CHECKPOINT, &recorded)?;
         self.database.flush()?;
         Ok(recorded)
@@ -366,7 +345,7 @@ impl Generation {
     /// Closes it. Its directory and its value files are still there.
     pub(super) fn close(self) -> (Remains, ValueFiles<OsFiles>) {
         let Self { path, database, blocks, values, .. } = self;
-        drop((database, blocks, values.single));
+        drop((database, blocks));
         (Remains::of_closed(path), values.files)
     }
 }

@@ -43,7 +43,6 @@ use std::sync::Arc;
 
 pub(super) use database::Database;
 pub(super) use generation::{list as generations, path as generation_path};
-pub(super) use large_values::ValueLayout;
 use serde::{Deserialize, Serialize};
 
 pub use super::state::garbage::{Garbage, StateBytes, Survey};

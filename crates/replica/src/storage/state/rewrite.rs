@@ -1,11 +1,10 @@
 //! Rewriting the state: the live records, then what was committed meanwhile.
 //!
-//! In format 7, the new generation takes over the value files, so only stubs and small rows are copied.
+//! The new generation takes over the value files, so only stubs and small rows are copied.
 
 use kuberaft_core::kv::StateRecord;
 
 use super::generation::Generation;
-use super::large_values::ValueLayout;
 use super::sled_state::SledStagingArea;
 use super::values::{BlockItem, RowStub, large_row};
 use super::{LiveState, StagingArea};
@@ -19,8 +18,6 @@ const CHECKSUM_FRACTION: u64 = 128;
 /// A rewrite under way.
 pub(super) struct Rewrite {
     pub(super) staging: SledStagingArea,
-    /// The current generation's value files stay, and hold the values of the new one.
-    pub(super) keeps_files: bool,
     /// `None` once all are written.
     live: Option<LiveState>,
     /// The first block of the current generation that holds what was committed since.
@@ -29,39 +26,21 @@ pub(super) struct Rewrite {
 
 impl Rewrite {
     /// `live` is the state before block `next_block` of `current`.
-    pub(super) fn new(
-        staging: SledStagingArea,
-        live: LiveState,
-        current: &Generation,
-        next_block: u64,
-    ) -> Self {
-        Self {
-            staging,
-            keeps_files: current.values.layout >= ValueLayout::Files,
-            live: Some(live),
-            next_block,
-        }
+    pub(super) fn new(staging: SledStagingArea, live: LiveState, next_block: u64) -> Self {
+        Self { staging, live: Some(live), next_block }
     }
 
     /// Returns the bytes that were written so far.
     pub(super) fn written_bytes(&self) -> u64 {
-        let written = self.staging.written();
-        written.bytes + if self.keeps_files { 0 } else { written.value_bytes }
+        self.staging.written().bytes
     }
 
     fn effort(&self) -> u64 {
         let written = self.staging.written();
-        if self.keeps_files {
-            written.bytes + written.value_bytes / CHECKSUM_FRACTION
-        } else {
-            written.effort()
-        }
+        written.bytes + written.value_bytes / CHECKSUM_FRACTION
     }
 
     fn write_live(&mut self, record: StateRecord, current: &Generation) -> Result<(), StorageError> {
-        if !self.keeps_files {
-            return self.staging.write(&[record]);
-        }
         // A large value from before the first file is in a block of format 5, and stays in a block.
         let first = current.values.files.first_revision();
         let is_filed = |row: &&kuberaft_core::kv::Row| first.is_some_and(|first| row.revision() >= first);
@@ -86,11 +65,7 @@ impl Rewrite {
         while self.next_block < end && self.effort() - before < PIECE_BYTES {
             let items;
             (items, self.next_block) = current.read(self.next_block, PIECE_BYTES)?;
-            if self.keeps_files {
-                items.iter().try_for_each(|item| self.staging.write_stored(item))?;
-            } else {
-                self.staging.write(&current.values.single.whole_records(items, &mut Vec::new())?)?;
-            }
+            items.iter().try_for_each(|item| self.staging.write_stored(item))?;
         }
         let has_more = self.next_block < end;
         if has_more { self.staging.flush() } else { self.staging.seal() }.map(|()| has_more)

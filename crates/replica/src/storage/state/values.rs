@@ -3,23 +3,22 @@
 //! sled only frees space by a rewrite, and reads its whole log at a start. So it keeps only a [`RowStub`] of a large row: key,
 //! metadata, and the length and checksum of the value. Values are in [`value_files`](super::value_files).
 //!
-//! Format 6 has one [`SingleValueFile`] for each generation instead, with the values one after the other, without any framing. It is
-//! flushed before the checkpoint that records its length. What lies beyond that length was never committed, and is overwritten.
+//! Format 6 has one file for each generation instead, with the values one after the other, without any framing. The
+//! checkpoint records its length, and what lies beyond that was never committed.
 //!
 //! Stub: 1 byte [`STUB`], or [`OFFSET_STUB`] and 8 offset in that file, or [`DIGEST_STUB`] and 8 digest of the row; 4 length,
 //! 4 CRC32C of the value, all little-endian; then the row's record with an empty value. From format 9 on, [`COMPRESSED_STUB`] is a
 //! [`DIGEST_STUB`] with 4 length of the frame in front of the record.
 
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes};
 use crc32c::crc32c;
 use kuberaft_core::kv::{Row, StateRecord};
 
-use super::database::reserve;
 use crate::storage::StorageError;
-use crate::storage::files::{File, Files, OsFiles};
 
 /// The file's name in its generation.
 pub(super) const VALUES: &str = "values";
@@ -30,8 +29,6 @@ pub(super) const COMPRESSED_STUB: u8 = 0xfc;
 pub(super) const DIGEST_STUB: u8 = 0xfd;
 pub(super) const STUB: u8 = 0xfe;
 pub(super) const OFFSET_STUB: u8 = 0xff;
-/// Values are written once this much has gathered.
-const BUFFER_BYTES: usize = 256 << 10;
 
 /// The row of `record`, if its value belongs into the file.
 pub(super) fn large_row(record: &StateRecord) -> Option<&Row> {
@@ -66,6 +63,7 @@ impl RowStub {
     pub(super) const HEAD_BYTES: usize = 9;
 
     /// The stub of `row`, whose value is at `offset`.
+    #[cfg(any(test, feature = "fuzzing"))]
     pub(super) fn new(row: &Row, offset: u64) -> Self {
         let stub = Self::by_revision(row);
         Self { offset: Some(offset), digest: None, stored_length: stub.length, ..stub }
@@ -187,161 +185,19 @@ impl BlockItem {
     }
 }
 
-/// The value file of one generation. It is created for the first value.
-pub(crate) struct SingleValueFile<F: Files> {
-    files: F,
-    path: PathBuf,
-    file: Option<F::File>,
-    /// Where `buffer` goes.
-    end: u64,
-    buffer: Vec<u8>,
-    is_flushed: bool,
-    is_name_durable: bool,
-}
-
-impl SingleValueFile<OsFiles> {
-    /// Takes the disk space of the next `bytes`. Returns whether there is so much.
-    pub(super) fn make_room(&mut self, bytes: u64) -> Result<bool, StorageError> {
-        if bytes == 0 {
-            return Ok(true);
+/// Checks that the single file of format 6 has the `bytes` that its checkpoint covers. In a later format, those are none.
+pub(super) fn check_single_file(path: &Path, bytes: u64) -> Result<(), StorageError> {
+    if bytes == 0 {
+        return Ok(());
+    }
+    match fs::metadata(path).map(|file| file.len()) {
+        Ok(found) if found < bytes => {
+            Err(StorageError::damaged(path, format!("it has {found} bytes instead of {bytes}")))
         }
-        let (offset, path) = (self.size_bytes(), self.path.clone());
-        reserve(&path, self.created().map(|file| (file, offset)), bytes)
-    }
-}
-
-impl<F: Files> SingleValueFile<F> {
-    /// The one of the generation `directory`, which has no values yet.
-    pub(crate) fn empty(files: F, directory: &Path) -> Self {
-        let path = directory.join(VALUES);
-        Self { files, path, file: None, end: 0, buffer: Vec::new(), is_flushed: true, is_name_durable: false }
-    }
-
-    /// The one of the generation `directory`, whose newest checkpoint covers `bytes` of it.
-    ///
-    /// # Errors
-    /// The file is missing, too short, or cannot be opened.
-    pub(crate) fn open(files: F, directory: &Path, bytes: u64) -> Result<Self, StorageError> {
-        let empty = Self::empty(files, directory);
-        if bytes == 0 {
-            return Ok(empty);
+        Ok(_) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            Err(StorageError::damaged(path, "the file is missing"))
         }
-        let path = &empty.path;
-        let file = empty.files.open(path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => StorageError::damaged(path, "the file is missing"),
-            _ => StorageError::disk("open", path)(error),
-        })?;
-        let found = file.size_bytes().map_err(StorageError::disk("stat", path))?;
-        if found < bytes {
-            return Err(StorageError::damaged(path, format!("it has {found} bytes instead of {bytes}")));
-        }
-        Ok(Self { file: Some(file), end: bytes, is_name_durable: true, ..empty })
-    }
-
-    /// Lets the file end after `bytes`, and closes it. Nothing is pushed afterwards, and the caller frees the rest.
-    pub(super) fn cut(&mut self, bytes: u64) {
-        self.file = None;
-        self.end = self.end.min(bytes);
-    }
-
-    /// Bytes of values, including those that are not written yet.
-    pub(crate) fn size_bytes(&self) -> u64 {
-        self.end + self.buffer.len() as u64
-    }
-
-    fn created(&mut self) -> io::Result<&F::File> {
-        let file = self.file.take().map_or_else(|| self.files.create(&self.path), Ok)?;
-        Ok(self.file.insert(file))
-    }
-
-    /// Appends the value of `row`. Durable after [`SingleValueFile::flush`].
-    ///
-    /// # Errors
-    /// The write failed.
-    pub(crate) fn push(&mut self, row: &Row) -> Result<RowStub, StorageError> {
-        let stub = RowStub::new(row, self.size_bytes());
-        self.buffer.extend_from_slice(row.whole()?.value());
-        self.is_flushed = false;
-        if self.buffer.len() >= BUFFER_BYTES {
-            self.write_buffer()?;
-        }
-        Ok(stub)
-    }
-
-    fn write_buffer(&mut self) -> Result<(), StorageError> {
-        let (mut buffer, end) = (std::mem::take(&mut self.buffer), self.end);
-        let written = self.created().and_then(|file| file.write_at(&buffer, end));
-        written.map_err(StorageError::disk("write", &self.path))?;
-        self.end += buffer.len() as u64;
-        buffer.clear();
-        buffer.shrink_to(2 * BUFFER_BYTES);
-        self.buffer = buffer;
-        Ok(())
-    }
-
-    /// Makes all values durable, and the file's name.
-    ///
-    /// # Errors
-    /// The write or the flush failed.
-    pub(crate) fn flush(&mut self) -> Result<(), StorageError> {
-        if self.is_flushed {
-            return Ok(());
-        }
-        self.write_buffer()?;
-        let flushed = self.created().and_then(File::sync_data);
-        flushed.map_err(StorageError::disk("fdatasync", &self.path))?;
-        if !self.is_name_durable {
-            let directory = self.path.parent().unwrap_or(&self.path);
-            self.files.sync_directory(directory).map_err(StorageError::disk("fsync", directory))?;
-        }
-        (self.is_flushed, self.is_name_durable) = (true, true);
-        Ok(())
-    }
-
-    /// Evicts the first `bytes` from the page cache, as far as they are flushed.
-    pub(super) fn forget_cached_before(&self, bytes: u64) {
-        if let Some(file) = &self.file {
-            file.forget_cached_before(bytes);
-        }
-    }
-
-    /// The whole records of consecutive items, whose values it reads at once into `buffer` and verifies.
-    ///
-    /// # Errors
-    /// The file is damaged, or cannot be read.
-    pub(crate) fn whole_records(
-        &self,
-        items: Vec<BlockItem>,
-        buffer: &mut Vec<u8>,
-    ) -> Result<Vec<StateRecord>, StorageError> {
-        let damaged = |what: String| StorageError::damaged(&self.path, what);
-        let first = items.iter().find_map(|item| match item {
-            BlockItem::Stub(stub) => stub.offset,
-            BlockItem::Whole(_) => None,
-        });
-        let (mut offset, bytes) = (first.unwrap_or(0), items.iter().map(BlockItem::value_bytes).sum::<u64>());
-        let is_within = offset.checked_add(bytes).is_some_and(|end| end <= self.end);
-        let length = usize::try_from(bytes).ok().filter(|_| is_within);
-        buffer.resize(
-            length.ok_or_else(|| damaged(format!("{bytes} bytes at offset {offset} are out of bounds")))?,
-            0,
-        );
-        if let Some(file) = &self.file {
-            file.read_at(buffer, offset).map_err(StorageError::disk("read", &self.path))?;
-        }
-        let mut rest = &buffer[..];
-        let whole = |item| match item {
-            BlockItem::Stub(stub) if stub.offset == Some(offset) => {
-                let value;
-                (value, rest) = rest.split_at(stub.length as usize);
-                offset += u64::from(stub.length);
-                stub.whole(value, &self.path)
-            }
-            BlockItem::Stub(stub) => {
-                Err(damaged(format!("a bad offset of revision {}", stub.row().revision())))
-            }
-            BlockItem::Whole(record) => Ok(record),
-        };
-        items.into_iter().map(whole).collect()
+        Err(error) => Err(StorageError::disk("stat", path)(error)),
     }
 }

@@ -31,6 +31,9 @@ impl Handle {
     }
 
     /// As [`Self::submit`]. If the entry is costly to apply, `payer` hears of it.
+    ///
+    /// # Errors
+    /// As [`Self::submit`].
     pub async fn submit_for(
         &self,
         payer: Option<ApplyPayer>,
@@ -64,6 +67,9 @@ impl Handle {
     }
 
     /// A snapshot of whatever this node has applied.
+    ///
+    /// # Errors
+    /// The replica has no state, has stopped, or does not respond in time.
     pub async fn stale_snapshot(&self, timeout: Duration) -> Result<Save, Refusal> {
         let cut = self.cut(timeout).await?;
         let ReplicaStatus { cluster_id, node_id, .. } = self.status();
@@ -75,6 +81,9 @@ impl Handle {
 
     /// Returns the next encoded page of applied entries, from `from` on or from the first one that the log still has, and the
     /// index after it. Without `from`, the page is empty and names the next entry. The flag is set if more entries are ready.
+    ///
+    /// # Errors
+    /// The log cannot be read, or the replica has stopped.
     pub async fn archive_page(
         &self,
         from: Option<LogIndex>,
@@ -113,22 +122,26 @@ impl Handle {
     }
 
     /// The last entry that is applied. The status shows it only after the core's next turn.
+    #[must_use]
     pub fn applied_index(&self) -> LogIndex {
         self.feeds.stamps.since(LogIndex(u64::MAX)).1
     }
 
     /// Returns the applied index, and the revision and digest at that very index.
+    #[must_use]
     pub fn applied_stamp(&self) -> Option<StateStamp> {
         self.feeds.stamps.latest()
     }
 
     /// Returns how many values or value files are damaged.
+    #[must_use]
     pub fn damaged_values(&self) -> usize {
         let files = self.links().damage.lock().value_files;
         files + self.value_cache().map_or(0, |cache| cache.repairs.suspects())
     }
 
     /// Returns whether only writes that free space are taken, because this node's disk is low, or those of a leader's followers.
+    #[must_use]
     pub fn rejects_growth(&self) -> bool {
         self.links().core.rejects_growth()
     }

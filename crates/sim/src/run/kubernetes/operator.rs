@@ -238,17 +238,21 @@ impl ReleaseRun<'_> {
             }
             Operation::Quota => kube.quota = kube.pod_count().max(1),
             Operation::SlowDisk(pod, seconds) => self.slow_disk(pod, seconds),
-            Operation::FillDisk(pod, seconds) => {
-                self.cluster.set_free_bytes(pod, RESERVE_BYTES * 9 / 10);
-                self.plan(seconds, Operation::FreeDisk(pod));
-            }
+            Operation::FillDisk(pod, seconds) => self.fill_disk(pod, seconds),
             Operation::PreferZone(pod) => kube.leader_zone = Some(pod),
-            Operation::ExpectLeader(pod, leads) => {
-                assert_eq!(self.cluster.leader() == Some(pod), leads, "{:?}", self.operator.story);
-            }
+            Operation::ExpectLeader(pod, leads) => self.expect_leader(pod, leads),
             Operation::FreeDisk(pod) => self.cluster.set_free_bytes(pod, u64::MAX),
             Operation::DeletePodOfClaim(_) | Operation::EvictFrom(_) => {}
         }
+    }
+
+    fn fill_disk(&mut self, pod: usize, seconds: u64) {
+        self.cluster.set_free_bytes(pod, RESERVE_BYTES * 9 / 10);
+        self.plan(seconds, Operation::FreeDisk(pod));
+    }
+
+    fn expect_leader(&self, pod: usize, leads: bool) {
+        assert_eq!(self.cluster.leader() == Some(pod), leads, "{:?}", self.operator.story);
     }
 
     fn slow_disk(&mut self, pod: usize, seconds: u64) {

@@ -10,15 +10,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kuberaft_core::kv::{COMPRESSION_LEVEL, DELTA_LEVEL, StateRecord, StoredBytes, ValueCache, View};
-use kuberaft_types::{FeatureLevel, LogPosition, RowRevision};
+use kuberaft_core::kv::{StateRecord, StoredBytes, ValueCache, View};
+use kuberaft_types::{LogPosition, RowRevision};
 
 use self::reclaim::Reclaim;
 use self::repair::SledPart;
 use super::blocks::DecodeRecord;
 use super::database::{Database, SEGMENT_BYTES};
 use super::generation::{self, Generation};
-use super::large_values::ValueLayout;
 use super::store::is_covered;
 use super::value_files::{self, ValueFiles};
 use super::values::BlockItem;
@@ -26,7 +25,6 @@ use super::{
     Checkpoint, CheckpointStore, Contents, CurrentGeneration, DiskPressure, LiveState, Recorded, StagingArea,
 };
 use crate::storage::StorageError;
-use crate::storage::data_dir::{raise_value_layout, value_layout};
 use crate::storage::files::OsFiles;
 
 const CURRENT: &str = "current";
@@ -34,14 +32,6 @@ const CURRENT: &str = "current";
 const REWRITE_FLOOR_BYTES: u64 = 16 << 20;
 /// A survey of fewer rows takes no longer than a piece of its round, and needs no thread.
 const BACKGROUND_ROWS_MIN: u64 = 20_000;
-/// Every program of such a feature level reads that layout. Below it, a member can still go back to one that does not.
-const LAYOUT_LEVELS: [(FeatureLevel, ValueLayout); 5] = [
-    (DELTA_LEVEL, ValueLayout::Deltas),
-    (COMPRESSION_LEVEL, ValueLayout::Compressed),
-    (FeatureLevel(7), ValueLayout::Digests),
-    (FeatureLevel(4), ValueLayout::Files),
-    (FeatureLevel(3), ValueLayout::Single),
-];
 /// A staged generation is flushed each time this much was written to it. Every log on the same disk waits for that flush.
 const FLUSH_BYTES: u64 = 512 << 10;
 
@@ -86,7 +76,7 @@ impl SledStore {
     /// Makes the empty state of a new data directory. Durable once `data` is.
     pub(in crate::storage) fn create(meta: &Database, data: &Path) -> Result<(), StorageError> {
         let files = ValueFiles::open(OsFiles, &data.join(value_files::DIRECTORY), &[])?;
-        let mut generation = Generation::create(data, 1, ValueLayout::Inline, files)?;
+        let mut generation = Generation::create(data, 1, files)?;
         generation.seal()?;
         let since = Recorded::new(&Checkpoint::default(), Contents::default());
         meta.put(CURRENT, &CurrentGeneration { generation: generation.number, since })?;
@@ -107,8 +97,7 @@ impl SledStore {
     ) -> Result<Self, StorageError> {
         let current = Self::current(&meta)?;
         let places = (data, &*original.join(value_files::DIRECTORY));
-        let (generation, newest) =
-            Generation::open(places, current.generation, value_layout(&meta)?, &current.since, repairs)?;
+        let (generation, newest) = Generation::open(places, current.generation, &current.since, repairs)?;
         Self::of(meta, data, generation, &newest)
     }
 
@@ -153,9 +142,7 @@ impl SledStore {
         let values = &self.generation.values;
         values.files.remove_others()?;
         Self::remove_scratch(&self.data)?;
-        if values.layout >= ValueLayout::Files {
-            values.trim_single(u64::MAX)?;
-        }
+        values.trim_single(u64::MAX)?;
         generation::remove_others(&self.data, self.generation.number)
     }
 
@@ -168,16 +155,12 @@ impl SledStore {
         keeps_files: bool,
     ) -> Result<(), StorageError> {
         generation.seal()?;
-        if generation.values.layout >= ValueLayout::Digests {
-            *self.undigested_bytes.get_mut() = 0;
-        }
-        // The layout may have been raised while it was written.
-        generation.values.layout = self.generation.values.layout;
+        *self.undigested_bytes.get_mut() = 0;
         if keeps_files {
             std::mem::swap(&mut generation.values.files, &mut self.generation.values.files);
         }
         let since = Recorded {
-            values: generation.values.recorded(),
+            values: Some(generation.values.recorded()),
             ..Recorded::new(&checkpoint, generation.written)
         };
         generation.begin_behind(&since);
@@ -190,24 +173,6 @@ impl SledStore {
         let (remains, files) = std::mem::replace(&mut self.generation, generation).close();
         self.generation.values.files.discard(files);
         self.reclaim.remove(remains)
-    }
-
-    /// Converts the directory to `layout`, unless it has that or a later one.
-    fn raise_layout(&mut self, layout: ValueLayout) -> Result<(), StorageError> {
-        let present = self.generation.values.layout;
-        // A rewrite under way copies the values as the old layout has them, unless they are in value files.
-        if present < layout && (present >= ValueLayout::Files || !self.reclaim.is_rewriting()) {
-            // A directory is made with digests before its cluster's level is known. Only then is its layout ahead of its state.
-            let is_new = present == ValueLayout::Digests && layout_of(&self.checkpoint) < present;
-            self.generation.values.layout = raise_value_layout(&self.meta, layout, is_new)?;
-        }
-        Ok(())
-    }
-
-    /// Value files take compressed values as they come, so the directory must have their format before a record lists them.
-    fn raise_before_recording(&mut self, checkpoint: &Checkpoint) -> Result<(), StorageError> {
-        let has_files = self.generation.values.layout >= ValueLayout::Files;
-        if has_files { self.raise_layout(layout_of(checkpoint)) } else { Ok(()) }
     }
 
     /// As [`CheckpointStore::restore`], for records that `decode` reads.
@@ -244,11 +209,6 @@ impl SledStore {
         self.generation.values.files.set_cache(ValueCache::new(cache_bytes, super::values::VALUE_BYTES_MIN));
     }
 
-    #[cfg(test)]
-    pub(super) fn layout(&self) -> ValueLayout {
-        value_layout(&self.meta).expect("the identity can be read")
-    }
-
     fn covers(&self, position: LogPosition) -> bool {
         position.index <= self.checkpoint.applied.index
     }
@@ -271,13 +231,13 @@ impl CheckpointStore for SledStore {
 
     fn make_room(&mut self, records: &[StateRecord]) -> Result<bool, StorageError> {
         let (mut bytes, mut values, mut value_bytes) = (0, 0, 0);
-        for (in_block, in_file) in records.iter().map(|record| self.generation.sizes(record)) {
+        for (in_block, in_file) in records.iter().map(Generation::sizes) {
             bytes += in_block as u64;
             values += u64::from(in_file > 0);
             value_bytes += in_file as u64;
         }
         Ok(self.generation.make_room(sled_bytes_max(bytes) + CHECKPOINT_FIXED_BYTES)?
-            && self.generation.values.make_room(values, value_bytes)?)
+            && self.generation.values.files.make_room(values, value_bytes)?)
     }
 
     fn write(&mut self, records: &[StateRecord]) -> Result<(), StorageError> {
@@ -295,14 +255,8 @@ impl CheckpointStore for SledStore {
             return Ok(());
         }
         assert!(last.revision.main <= checkpoint.revision, "{last:?} is beyond {checkpoint:?}");
-        self.raise_before_recording(&checkpoint)?;
         let recorded = self.generation.commit(Recorded::new(&checkpoint, self.committed))?;
         self.committed = recorded.contents;
-        // A rewrite reads back what is committed while it runs.
-        if !self.reclaim.is_rewriting() {
-            self.generation.forget_cached_values();
-        }
-        self.raise_layout(layout_of(&checkpoint))?;
         self.checkpoint = checkpoint;
         Ok(())
     }
@@ -311,7 +265,7 @@ impl CheckpointStore for SledStore {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         self.check_home(number)?;
         let values = &self.generation.values;
-        let generation = Generation::create(&self.data, number, values.layout, values.files.sibling())?;
+        let generation = Generation::create(&self.data, number, values.files.sibling())?;
         Ok(SledStagingArea { generation: Some(generation), flushed_effort: 0 })
     }
 
@@ -323,7 +277,6 @@ impl CheckpointStore for SledStore {
             let what = format!("{last:?} as {checkpoint:?} in place of {:?}", self.checkpoint);
             return Err(StorageError::Disorder { path: staging.generation().path().to_owned(), what });
         }
-        self.raise_before_recording(&checkpoint)?;
         let (generation, checkpoint) =
             (staging.into_generation(), Checkpoint { installed: true, ..checkpoint });
         if let Some(home) = self.home.clone() {
@@ -392,15 +345,6 @@ impl CheckpointStore for SledStore {
     }
 }
 
-/// The latest layout that every member of the checkpoint's cluster reads.
-fn layout_of(checkpoint: &Checkpoint) -> ValueLayout {
-    let level = checkpoint.configuration.feature_level;
-    LAYOUT_LEVELS
-        .into_iter()
-        .find(|(needed, _)| level >= *needed)
-        .map_or(ValueLayout::Inline, |(_, layout)| layout)
-}
-
 /// What sled's log takes for so many bytes of records, whole segments aside. Measured, with values of 100 bytes to 1 MB:
 /// up to 2.3 times as much.
 fn sled_bytes_max(record_bytes: u64) -> u64 {
@@ -467,7 +411,6 @@ impl SledStagingArea {
     pub(super) fn flush(&mut self) -> Result<(), StorageError> {
         self.flushed_effort = self.written().effort();
         self.generation_mut().flush()?;
-        self.generation().forget_cached_values();
         Ok(())
     }
 }

@@ -10,13 +10,12 @@ use kuberaft_core::supervisor::DiskBudget;
 use kuberaft_types::{LogPosition, RowRevision};
 
 use super::planning::{Planning, RoundPlan};
-use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, layout_of, sled_bytes_max};
+use super::{CHECKPOINT_FIXED_BYTES, STAGING_FIXED_BYTES, SledStore, sled_bytes_max};
 use crate::storage::StorageError;
 use crate::storage::files::{FREED_BYTES, OsFiles};
 use crate::storage::space::{Space, free_bytes};
 use crate::storage::state::garbage::{FLOORS_PER_FILE, Garbage, StateBytes, Survey};
 use crate::storage::state::generation::Remains;
-use crate::storage::state::large_values::ValueLayout;
 use crate::storage::state::rewrite::Rewrite;
 use crate::storage::state::rules::StateRules;
 use crate::storage::state::value_files::{Collection, FILE_BYTES, ValueFiles};
@@ -173,15 +172,13 @@ impl SledStore {
     /// Whether large values of format 5 are to leave sled's blocks. For a while, they take their space twice.
     fn converts_inline(&self, free_bytes: u64) -> bool {
         let inline_bytes = self.inline_value_bytes.load(Ordering::Relaxed);
-        self.generation.values.layout != ValueLayout::Inline
-            && inline_bytes > INLINE_FLOORS * self.rewrite_floor_bytes
+        inline_bytes > INLINE_FLOORS * self.rewrite_floor_bytes
             && free_bytes > inline_bytes + 2 * self.reclaim.reserve_bytes
     }
 
     /// Whether a rewrite would spare the next start from reading the values.
     fn adds_digests(&self) -> bool {
-        self.generation.values.layout >= ValueLayout::Digests
-            && self.undigested_bytes.load(Ordering::Relaxed) > self.rewrite_floor_bytes
+        self.undigested_bytes.load(Ordering::Relaxed) > self.rewrite_floor_bytes
     }
 
     /// A slow reader must not cost the others their writes.
@@ -200,13 +197,7 @@ impl SledStore {
         let live = Garbage::estimate_live(stored, live_bytes, self.reclaim.surveyed_blocks());
         let garbage = self.garbage_of(stored, free_bytes)(live);
         let values = &self.generation.values;
-        let is_due = if values.layout >= ValueLayout::Files {
-            garbage.needs_collection() || garbage.needs_rewrite() || values.single.size_bytes() > 0
-        } else {
-            // The earlier formats can only copy everything.
-            let all = |bytes: StateBytes| StateBytes { values: 0, blocks: bytes.values + bytes.blocks };
-            Garbage { stored: all(stored), live: all(live), ..garbage }.needs_rewrite()
-        };
+        let is_due = garbage.needs_collection() || garbage.needs_rewrite() || values.single_bytes > 0;
         // What the last round could not do, the next one cannot either until something has changed.
         let has_changed = self.reclaim.surveyed.is_none_or(|last| {
             let sum = |bytes: StateBytes| bytes.values + bytes.blocks;
@@ -235,16 +226,6 @@ impl SledStore {
         let always_rewrites =
             always_rewrites || (repairs && self.damaged.contains(&super::SledPart::Generation));
         let free_bytes = free_bytes(&self.data)?;
-        if self.generation.values.layout < ValueLayout::Files {
-            let copy_bytes = sled_bytes_max(self.committed.bytes) + self.committed.value_bytes;
-            // Without room for a copy, getting out matters more than the way back to an earlier release.
-            if !always_rewrites && free_bytes < copy_bytes + self.reclaim.reserve_bytes {
-                self.raise_layout(layout_of(&self.checkpoint).max(ValueLayout::Files))?;
-            }
-        }
-        if self.generation.values.layout < ValueLayout::Files {
-            return self.begin_copy(live(), self.committed.blocks);
-        }
         let Some(separated_from) = self.generation.values.separated_from() else { return Ok(()) };
         let converts_inline = self.converts_inline(free_bytes);
         let from = if converts_inline { RowRevision::default() } else { separated_from };
@@ -278,8 +259,7 @@ impl SledStore {
 
     fn begin_copy(&mut self, live: LiveState, next_block: u64) -> Result<(), StorageError> {
         let staging = unless_full(self.stage())?;
-        self.reclaim.rewrite =
-            staging.map(|staging| Rewrite::new(staging, live, &self.generation, next_block));
+        self.reclaim.rewrite = staging.map(|staging| Rewrite::new(staging, live, next_block));
         Ok(())
     }
 
@@ -302,7 +282,7 @@ impl SledStore {
             // The least that sled takes. If it turns out to be more than there is, the rewrite is cancelled.
             let needed_bytes = self.reclaim.surveyed_blocks() / 4 * 5 + STAGING_FIXED_BYTES;
             // The single file belongs to the old generation, and goes with it.
-            if self.generation.values.single.size_bytes() == 0 && self.has_room_for(needed_bytes)? {
+            if self.generation.values.single_bytes == 0 && self.has_room_for(needed_bytes)? {
                 self.begin_copy(live, next_block)?;
             }
         } else if let Some(rewrite) = self.reclaim.rewrite.take() {
@@ -374,7 +354,7 @@ impl SledStore {
         match has_more {
             Some(true) => self.reclaim.rewrite = Some(rewrite),
             Some(false) => {
-                self.switch(rewrite.staging.into_generation(), self.checkpoint.clone(), rewrite.keeps_files)?;
+                self.switch(rewrite.staging.into_generation(), self.checkpoint.clone(), true)?;
             }
             None => {}
         }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::{CURRENT, SledStore};
 use crate::storage::StorageError;
-use crate::storage::data_dir::{exists, place_for_damaged_state, sync, value_layout};
+use crate::storage::data_dir::{exists, place_for_damaged_state, sync};
 use crate::storage::files::OsFiles;
 use crate::storage::state::generation::{self, Generation};
 use crate::storage::state::value_files::{DIRECTORY, ValueFiles};
@@ -53,8 +53,7 @@ impl SledStore {
         Self::remove_scratch(data)?;
         let place = data.join(FETCHED);
         let files = ValueFiles::open(OsFiles, &place.join(DIRECTORY), &[])?;
-        let mut generation =
-            Generation::create(&place, Self::current_generation(&meta)? + 1, value_layout(&meta)?, files)?;
+        let mut generation = Generation::create(&place, Self::current_generation(&meta)? + 1, files)?;
         generation.seal()?;
         let empty = Recorded::new(&Checkpoint::default(), Contents::default());
         Ok(Self { home: Some(data.to_owned()), ..Self::of(meta, &place, generation, &empty)? })
@@ -88,7 +87,8 @@ impl SledStore {
         checkpoint: &Checkpoint,
     ) -> Result<(), StorageError> {
         new.seal()?;
-        let since = Recorded { values: new.values.recorded(), ..Recorded::new(checkpoint, new.written) };
+        let since =
+            Recorded { values: Some(new.values.recorded()), ..Recorded::new(checkpoint, new.written) };
         let current = CurrentGeneration { generation: new.number, since };
         drop(new.close());
         move_state(home, &place_for_damaged_state(home)?)?;

@@ -13,7 +13,7 @@ use kuberaft_types::FeatureLevel;
 use kuberaft_types::internal::Random;
 
 use super::crash::after_a_crash;
-use super::values::of_format;
+use super::values::recorded;
 use super::*;
 use crate::storage::state::database::at_flush;
 
@@ -41,8 +41,9 @@ fn hash_of(checkpoint: &Checkpoint, records: Vec<StateRecord>) -> u64 {
 }
 
 impl DrivenState {
-    fn new(format: u32, level: u64) -> Self {
-        let (directory, mut state) = of_format(format);
+    fn new(level: u64) -> Self {
+        let directory = temporary();
+        let mut state = open(directory.path());
         state.set_disk_limits(0, FILE_BYTES);
         let (store, random) = (Store::default(), Random::from_seed(7));
         let mut node = Self { directory, state, store, index: 0, level: FeatureLevel(level), random };
@@ -130,7 +131,7 @@ impl DrivenState {
 
 #[test]
 fn under_random_overwrites_the_files_stay_in_proportion_to_the_live_bytes() {
-    let mut node = DrivenState::new(7, 4);
+    let mut node = DrivenState::new(4);
     let mut rounds = 0;
     for _ in 0..150 {
         node.overwrite(10);
@@ -148,7 +149,7 @@ fn under_random_overwrites_the_files_stay_in_proportion_to_the_live_bytes() {
 
 #[test]
 fn a_crash_at_any_flush_of_a_collection_and_of_a_rewrite_leaves_the_same_state() {
-    let mut node = DrivenState::new(7, 4);
+    let mut node = DrivenState::new(4);
     node.state.rewrite_floor_bytes = 1_000;
     node.overwrite(400);
     let before = node.value_bytes();
@@ -164,7 +165,7 @@ fn a_crash_at_any_flush_of_a_collection_and_of_a_rewrite_leaves_the_same_state()
 fn values_that_are_written_during_a_survey_stay_when_their_file_is_collected() {
     // The open file is still open afterwards, or it has been filled and others have followed.
     for (late_puts, file_bytes) in [(1, u64::MAX), (100, FILE_BYTES)] {
-        let mut node = DrivenState::new(7, 4);
+        let mut node = DrivenState::new(4);
         node.state.set_disk_limits(0, u64::MAX);
         (0..200).for_each(|_| node.put(1));
         node.overwrite(0);
@@ -183,7 +184,7 @@ fn values_that_are_written_during_a_survey_stay_when_their_file_is_collected() {
 
 #[test]
 fn checkpoints_do_not_wait_for_the_survey_of_a_large_store() {
-    let mut node = DrivenState::new(7, 4);
+    let mut node = DrivenState::new(4);
     node.state.background_rows_min = KEYS;
     node.overwrite(400);
     let before = node.value_bytes();
@@ -210,7 +211,7 @@ fn checkpoints_do_not_wait_for_the_survey_of_a_large_store() {
 
 #[test]
 fn a_delete_of_everything_and_a_compaction_leave_no_value_file() {
-    let mut node = DrivenState::new(7, RELEASE_LEVEL.0);
+    let mut node = DrivenState::new(RELEASE_LEVEL.0);
     let delete = Op::Delete(Keys::From(Bytes::from_static(b"k")));
     node.apply(
         Txn { success: [delete].into_iter().collect(), ..Txn::delete("k".into(), Condition::Always) }.into(),
@@ -225,7 +226,7 @@ fn a_delete_of_everything_and_a_compaction_leave_no_value_file() {
 
 #[test]
 fn a_view_that_no_checkpoint_covers_collects_nothing() {
-    let mut node = DrivenState::new(7, 4);
+    let mut node = DrivenState::new(4);
     let before = node.value_bytes();
     node.state.begin_reclaim(checkpoint(node.index + 1).applied, &Store::default().view()).unwrap();
     node.finish();
@@ -234,7 +235,7 @@ fn a_view_that_no_checkpoint_covers_collects_nothing() {
 
 #[test]
 fn a_live_value_that_is_missing_is_damage_and_not_a_missing_key() {
-    let mut node = DrivenState::new(7, 4);
+    let mut node = DrivenState::new(4);
     node.state.begin_reclaim(node.state.checkpoint().applied, &Store::default().view()).unwrap();
     node.finish();
     let error = node.state.restore(&mut |_| {}).unwrap_err();
@@ -243,7 +244,7 @@ fn a_live_value_that_is_missing_is_damage_and_not_a_missing_key() {
 
 #[test]
 fn a_flipped_bit_a_short_file_and_a_missing_one_are_damage() {
-    let DrivenState { directory, state, .. } = DrivenState::new(7, 4);
+    let DrivenState { directory, state, .. } = DrivenState::new(4);
     drop(state);
     let path = directory.path().join("values/2");
     let whole = fs::read(&path).unwrap();
@@ -268,7 +269,7 @@ fn a_flipped_bit_a_short_file_and_a_missing_one_are_damage() {
 
 #[test]
 fn a_snapshot_replaces_all_files_and_one_that_is_dropped_leaves_none() {
-    let mut node = DrivenState::new(7, 4);
+    let mut node = DrivenState::new(4);
     node.overwrite(400);
     let before = node.value_bytes();
     let records: Vec<StateRecord> = node.store.state_records().collect();
@@ -290,19 +291,17 @@ fn a_snapshot_replaces_all_files_and_one_that_is_dropped_leaves_none() {
 }
 
 #[test]
-fn formats_5_and_6_stay_until_the_cluster_cannot_go_back_and_are_then_converted() {
-    for (format, level) in [(5, 2), (6, 3)] {
-        let mut node = DrivenState::new(format, level);
-        node.state.rewrite_floor_bytes = 10_000;
-        node.overwrite(800);
-        assert!(!node.data().join("values").exists());
-        let DrivenState { directory, state, store, index, random, .. } = node;
-        drop(state);
+fn the_values_of_formats_5_and_6_are_converted() {
+    for (format, commit) in [(5, "c044eec"), (6, "68e99d8")] {
+        let directory = recorded(commit);
         let mut state = open(directory.path());
         state.set_disk_limits(0, FILE_BYTES);
         state.rewrite_floor_bytes = 10_000;
-        restored(&state);
+        let (index, mut store) = (state.checkpoint().applied.index.0, Store::at(state.checkpoint().revision));
+        state.restore(&mut |record| store.load(record)).unwrap();
+        assert_eq!(store.hash(), 0x5726_fe54_997f_5e75, "as the release reported it");
 
+        let random = Random::from_seed(7);
         let mut node = DrivenState { directory, state, store, index, level: RELEASE_LEVEL, random };
         node.overwrite(3);
         assert!(node.begin());
@@ -315,9 +314,7 @@ fn formats_5_and_6_stay_until_the_cluster_cannot_go_back_and_are_then_converted(
 
 #[test]
 fn compressed_values_wait_for_their_level_and_are_collected_by_the_space_that_they_take() {
-    let mut node = DrivenState::new(8, 8);
-    let layout = |node: &DrivenState| node.state.layout();
-    assert_eq!(layout(&node), ValueLayout::Digests);
+    let mut node = DrivenState::new(8);
     node.state.cache_values(0);
     node.store = Store::at(node.store.revision()).with_stubs(512);
     node.state.restore(&mut |record| node.store.load(record)).unwrap();
@@ -325,7 +322,6 @@ fn compressed_values_wait_for_their_level_and_are_collected_by_the_space_that_th
 
     node.level = COMPRESSION_LEVEL;
     node.overwrite(300);
-    assert_eq!(layout(&node), ValueLayout::Compressed);
     assert!(node.begin(), "most of the plain values are dead");
     node.finish_with_crashes();
     (0..KEYS).for_each(|key| node.put(key));
@@ -346,7 +342,7 @@ fn compressed_values_wait_for_their_level_and_are_collected_by_the_space_that_th
 
 #[test]
 fn a_collection_expands_only_a_few_well_compressed_values_at_a_time() {
-    let mut node = DrivenState::new(8, 8);
+    let mut node = DrivenState::new(8);
     node.state.cache_values(0);
     node.store = Store::at(node.store.revision()).with_stubs(512);
     node.state.restore(&mut |record| node.store.load(record)).unwrap();
