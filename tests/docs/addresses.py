@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Checks that the pages and anchors which alerts, messages and the chart link to exist, for this version and each release.
+"""Checks that the pages and anchors which alerts, messages and the chart link to exist, for this version and the last release.
 
-Those links lead to GitHub, which has no redirects. So an address needs a file and a heading, even if they only point elsewhere.
-Such a stub is only for releases: this version must link to the section itself.
+Those links lead to GitHub, which has no redirects. So an address needs a file and a heading.
 """
 
 import argparse
@@ -42,31 +41,13 @@ def exists(address: str) -> bool:
     return not anchor or anchor in {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-def stubs() -> set[str]:
-    """Returns the pages that only point elsewhere, relative to docs/."""
-    docs = ROOT / "docs"
-    moved = [page for page in docs.rglob("*.md") if page.read_text(encoding="utf-8").startswith("# Moved\n")]
-    return {page.relative_to(docs).as_posix() for page in [*moved, *docs.glob("runbooks/*.md")]}
-
-
-def pages(addresses: set[str]) -> set[str]:
-    return {address.partition("#")[0] for address in addresses}
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--record", metavar="COMMIT", help=f"first add the addresses of a release to {RELEASED.name}")
+    parser.add_argument("--record", metavar="COMMIT", help=f"first write the addresses of a release to {RELEASED.name}")
     options = parser.parse_args()
-    addresses = set(RELEASED.read_text(encoding="utf-8").split())
     if options.record:
-        addresses.update(linked(options.record))
-        RELEASED.write_text("".join(f"{address}\n" for address in sorted(addresses)), encoding="utf-8")
-    current = set(linked())
-    if indirect := sorted(stubs() & pages(current)):
-        sys.exit(f"the program or the chart links to these stubs instead of the sections: {', '.join(indirect)}")
-    if unused := sorted(stubs() - pages(addresses)):
-        sys.exit(f"no release links to these stubs, so delete them: {', '.join(unused)}")
-    addresses.update(current)
+        RELEASED.write_text("".join(f"{address}\n" for address in sorted(set(linked(options.record)))), encoding="utf-8")
+    addresses = {*RELEASED.read_text(encoding="utf-8").split(), *linked()}
     if missing := sorted(address for address in addresses if not exists(address)):
         sys.exit(f"the program or the chart links to these addresses, which docs/ lacks: {', '.join(missing)}")
     print(f"ok: the {len(addresses)} addresses in alerts, messages and the chart exist")

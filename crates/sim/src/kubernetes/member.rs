@@ -1,4 +1,4 @@
-//! What a pod's process does about Kubernetes. As `k8s/controller.rs`, `server/serving.rs` and `k8s/repair.rs` do, it reads, lets
+//! What a pod's process does about Kubernetes. As `k8s/controller.rs`, `lifecycle/serving.rs` and `k8s/repair.rs` do, it reads, lets
 //! production's code decide, and carries that out.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A node that cannot start examines its disks, and carries out production's [`Diagnosis`] and [`Treatment`], as `server/repair` does.
+//! A node that cannot start examines its disks, and carries out production's [`Diagnosis`] and [`Treatment`], as `lifecycle/repair` does.
 
 use std::path::Path;
 use std::time::Duration;

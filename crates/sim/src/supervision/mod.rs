@@ -1,4 +1,4 @@
-//! Production's [`Supervisor`] on every node. This module only measures and carries out, as `server/supervising` does: bulletins
+//! Production's [`Supervisor`] on every node. This module only measures and carries out, as `lifecycle/supervising` does: bulletins
 //! cross the simulated network, and errands are requests to the simulated replica.
 
 mod errands;
