@@ -8,7 +8,6 @@ use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use ini::{Ini, ParseOption};
 use kuberaft_platform::input;
 use object_store::aws::AmazonS3ConfigKey;
 
@@ -49,7 +48,7 @@ pub(crate) fn profile_settings(
         let in_home = || Some(Path::new(&variable("HOME")?).join(".aws").join(file));
         let Some(path) = variable(path_variable).map(PathBuf::from).or_else(in_home) else { continue };
         match read(&path) {
-            Ok(file) => profile.extend(section(&file, name)),
+            Ok(text) => profile.extend(section(&text, name)),
             // A machine's own identity works without a home directory that can be read.
             Err(error)
                 if error.kind() == ErrorKind::NotFound
@@ -76,34 +75,36 @@ pub(crate) fn has_credentials(variable: impl Fn(&str) -> Option<OsString>) -> bo
             .is_ok_and(|settings| settings.iter().any(|(key, _)| *key == AmazonS3ConfigKey::AccessKeyId))
 }
 
-fn read(path: &Path) -> io::Result<Ini> {
+fn read(path: &Path) -> io::Result<String> {
     let bytes = input::small_file(path)?;
-    let text = input::text(&bytes).map_err(io::Error::other)?;
-    let options = ParseOption {
-        enabled_quote: false,
-        enabled_escape: false,
-        enabled_preserve_key_leading_whitespace: true,
-        ..ParseOption::default()
-    };
-    Ini::load_from_str_opt(&text, options).map_err(io::Error::other)
+    input::text(&bytes).map(String::from).map_err(|error| io::Error::other(format!("it {error}")))
 }
 
 /// Returns the settings in `[name]` or `[profile name]`.
-fn section(file: &Ini, name: &str) -> Vec<(String, String)> {
-    let is_named = |title: &str| title.trim_start_matches("profile ").trim().trim_matches('"') == name;
+///
+/// AWS's dialect is too far from INI for `rust-ini`, which joins the next line to an indented comment or a trailing backslash. That
+/// would pair one profile's key with another's secret.
+fn section(text: &str, name: &str) -> Vec<(String, String)> {
     let mut settings = Vec::new();
-    for (_, section) in file.iter().filter(|(title, _)| title.is_some_and(is_named)) {
-        // A setting without a value, such as `s3 =`, has the lines that are indented further as its own settings.
-        let mut parent_indent = None;
-        for (key, value) in section {
-            let indent = key.len() - key.trim_start().len();
-            if parent_indent.is_none_or(|parent| indent <= parent) {
-                parent_indent = value.is_empty().then_some(indent);
-                settings.push((key.trim().to_ascii_lowercase(), value.to_owned()));
-            }
+    let mut is_inside = false;
+    // A setting without a value, such as `s3 =`, has the lines that are indented further as its own settings.
+    let mut parent_indent = None;
+    for whole in text.split(['\n', '\r']).filter(|line| !line.trim_start().starts_with(['#', ';'])) {
+        let indent = whole.len() - whole.trim_start().len();
+        if let Some((title, _)) = whole.trim_start().strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            is_inside = title.trim().trim_start_matches("profile ").trim().trim_matches('"') == name;
+            parent_indent = None;
+        } else if let Some((key, value)) =
+            whole.split_once(['=', ':']).filter(|_| parent_indent.is_none_or(|parent| indent <= parent))
+        {
+            // None of the values that are used has a space, so what follows one is a comment.
+            let value = value.split_whitespace().next();
+            parent_indent = value.is_none().then_some(indent);
+            settings.extend(
+                value.filter(|_| is_inside).map(|value| (key.trim().to_ascii_lowercase(), value.to_owned())),
+            );
         }
     }
-    settings.retain(|(_, value)| !value.is_empty());
     settings
 }
 
@@ -131,6 +132,16 @@ mod tests {
         assert_eq!(settings(&[]).unwrap(), ["A", "B="]);
         assert_eq!(settings(&[("AWS_PROFILE", "ops")]).unwrap(), ["C", "eu-west-1"]);
         assert!(settings(&[("AWS_PROFILE", "sso"), ("AWS_ACCESS_KEY_ID", "X")]).unwrap().is_empty());
+    }
+
+    #[test]
+    fn no_line_swallows_the_next_one() {
+        for line in ["  # production", "  ; old", "ca_bundle = C:\\certs\\", "stray words"] {
+            let text = format!("[default]\n{line}\nregion = own\n{line}\n[prod]\nregion = other\n");
+            let regions: Vec<_> =
+                section(&text, "default").into_iter().filter(|(key, _)| key == "region").collect();
+            assert_eq!(regions, [("region".into(), "own".into())], "{line}");
+        }
     }
 
     #[test]

@@ -112,18 +112,16 @@ pub fn open_either(
         path.is_file() && File::open(path).and_then(|mut file| file.read_exact(&mut stored)).is_ok();
     let snapshot = if is_plain_file && EtcdSnapshot::begins_with(&stored) {
         bytes.0.store(path.metadata().map_err(failed)?.len(), Ordering::Relaxed);
-        EtcdSnapshot::open_with(path, EtcdTrust::default(), Some(scratch))?
+        EtcdSnapshot::open(path, EtcdTrust::default(), Some(scratch))?
     } else {
         let copy =
             spare.and_then(|spare| NamedTempFile::new_in(spare).ok()).map_or_else(NamedTempFile::new, Ok);
         let mut copy = copy.map_err(ReadError::TemporaryCopy)?;
         io::copy(&mut from, &mut copy).map_err(failed)?;
-        EtcdSnapshot::open_with(copy.path(), EtcdTrust::default(), Some(scratch)).map_err(
-            |error| match error {
-                RestoreError::File { error, .. } => RestoreError::file(path, error),
-                other => other,
-            },
-        )?
+        EtcdSnapshot::open(copy.path(), EtcdTrust::default(), Some(scratch)).map_err(|error| match error {
+            RestoreError::File { error, .. } => RestoreError::file(path, error),
+            other => other,
+        })?
     };
     observer.notice(ArchiveNotice::Converting(&snapshot));
     Ok((Box::new(snapshot.into_backup().map_err(failed)?), bytes))
