@@ -9,6 +9,7 @@ use super::members::ChangeRequest;
 use crate::paper::leader::{Leadership, Leading};
 use crate::paper::node::Node;
 use crate::paper::role::{Follower, Leader, Role};
+use crate::product::advice::LeaderRank;
 use crate::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use crate::{AdminRefusal, Effect, Observation, Raft, Signal};
 
@@ -99,7 +100,9 @@ impl Leading<'_> {
             return Err(AdminRefusal::InProgress);
         }
         let Some(to) = named else {
-            let can_lead = |id| configuration.voters.contains_key(&id);
+            // One with less room than this leader would hand straight back.
+            let rank_max = self.node.rank(self.node.id).max(LeaderRank::Sick);
+            let can_lead = |id| configuration.voters.contains_key(&id) && self.node.rank(id) <= rank_max;
             return self.best_voter(now, can_lead).ok_or(AdminRefusal::NoTarget);
         };
         if to == self.node.id {

@@ -106,7 +106,7 @@ pub enum AdminRefusal {
     #[error("{0}")]
     Invalid(&'static str),
     /// No voter could take over.
-    #[error("no other voter can take over")]
+    #[error("no other voter can take over: each is down, stopping, low on disk space or without a state")]
     NoTarget,
 }
 

@@ -66,6 +66,8 @@ pub(super) enum Stranger {
          --peer-secret-file, run them as one user, or set --insecure-peers=true"
     )]
     OtherUser,
+    #[error("its process has closed it already")]
+    Closed,
     #[error(
         "authentication is enabled, and this node has no other member and no peer TLS. To add a member, give \
          both a --peer-secret-file, or list it in this node's --initial-cluster"
@@ -101,15 +103,17 @@ impl PeerService {
         }
         // The user is checked with or without authentication: a starting member learns only from its peers whether it is
         // enabled, and a connection outlasts `auth enable`.
-        let is_admitted = spawn_blocking(move || {
+        let verdict = spawn_blocking(move || {
             // The table is no snapshot, so a reading can miss a row.
             match socket_owner(from, bound).or_else(|| socket_owner(from, bound)) {
-                Some(owner) => owner == user_id,
+                Some(owner) if owner == user_id => Ok(()),
+                None if is_listed(bound) => Err(Stranger::Closed),
                 // A sandbox may list no sockets at all, not even the listener. An open store stays usable there.
-                None => !has_authentication && !is_listed(bound),
+                None if !has_authentication => Ok(()),
+                _ => Err(Stranger::OtherUser),
             }
         });
-        if is_admitted.await.unwrap_or(false) { Ok(()) } else { Err(Stranger::OtherUser) }
+        verdict.await.unwrap_or(Err(Stranger::OtherUser))
     }
 
     async fn check_certificate(&self, certificate: &CallerCertificate, from: IpAddr) -> Result<(), Stranger> {

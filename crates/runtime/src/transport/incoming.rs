@@ -23,6 +23,7 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
+use super::admission::Stranger;
 use super::arrivals::Arrivals;
 use super::service::PeerService;
 use crate::listener::PortListener;
@@ -256,6 +257,10 @@ async fn open(
         Some(acceptor) => acceptor.accept(tcp, from).await?,
     };
     let Err(stranger) = service.check_caller(&wire, from, bound).await else { return Some(wire) };
+    // A member that stops or gives up an attempt does that too, so it is no sign of a stranger.
+    if matches!(stranger, Stranger::Closed) {
+        return None;
+    }
     if let Some(acceptor) = acceptor {
         acceptor.count_refusal();
     }

@@ -28,6 +28,7 @@ impl MemberOps {
     fn rollback(&self, level: FeatureLevel, may_be_stale: bool) -> RollbackReport {
         let own = self.local.settings.feature_level;
         if may_be_stale && level < own {
+            let level = level.max(PREVIOUS_LEVEL);
             let summary = format!(
                 "A rollback to a version with feature level {level} is possible, unless the upgrade was finalized while this \
                  member was down."
@@ -100,6 +101,8 @@ fn describe(cluster: FeatureLevel, own: FeatureLevel, finalization: Finalization
             (format!(" for another {time}"), Some(seconds))
         }
     };
-    let summary = format!("A rollback to a version with feature level {cluster} is possible{until}.");
+    // No release before the previous one can run beside this one, or is sure to open its directory.
+    let level = cluster.max(PREVIOUS_LEVEL);
+    let summary = format!("A rollback to a version with feature level {level} is possible{until}.");
     RollbackReport { possible: true, summary, finalizes_in_s, settled: false }
 }

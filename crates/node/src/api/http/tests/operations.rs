@@ -46,7 +46,7 @@ async fn status_has_the_documented_fields() {
         "healthy": true,
         "reasons": [],
         "usage": {"keys": 1, "bytes": 2, "history_bytes": 3, "quota_bytes": 4},
-        "rollback": {"possible": true, "summary": "A rollback to a version with feature level 0 is possible.", "settled": true},
+        "rollback": {"possible": true, "summary": "A rollback to a version with feature level 11 is possible.", "settled": true},
         "health": {
             "state": "healthy",
             "headline": "Healthy",
