@@ -111,11 +111,11 @@ impl ClientFlags {
         }
     }
 
-    /// As [`ClientFlags::explain`], for a route that earlier versions lack and that has no other reason for status 404.
-    pub(super) fn explain_new_route(&self, error: &ClientError) -> CliError {
+    /// As [`ClientFlags::explain`], for a route that only the ops port responds to with 404.
+    pub(super) fn explain_client_route(&self, error: &ClientError) -> CliError {
         match error {
             ClientError::Problem(problem) if problem.status == 404 => CliError::Failed(format!(
-                "one of {} is an ops port, or too old for this command: set --endpoints to an upgraded member",
+                "one of {} is an ops port: set --endpoints to a client port",
                 self.endpoints.names()
             )),
             _ => self.explain(error),

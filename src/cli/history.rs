@@ -99,7 +99,7 @@ impl HistoryFlags {
         let mut read = async |from| {
             changes(&mut cluster, self.key.as_bytes(), self.deleted, &from)
                 .await
-                .map_err(|error| self.client.explain_new_route(&error))
+                .map_err(|error| self.client.explain_client_route(&error))
         };
         let mut page = read(self.limit.map_or(ChangesFrom::Oldest, ChangesFrom::Last)).await?;
         let end = page.revision;

@@ -60,7 +60,7 @@ fn convert(args: &ImportEtcdFlags, restoration: &Restoration) -> Result<(), CliE
     let file = &args.file;
     let file_bytes = EtcdSnapshot::file_bytes(file);
     let trust = EtcdTrust { skips_checksum: args.skip_hash_check, was_stopped_cleanly: args.stopped_cleanly };
-    let snapshot = EtcdSnapshot::open_with(file, trust, Some(&args.target.data_dir))?;
+    let snapshot = EtcdSnapshot::open(file, trust, Some(&args.target.data_dir))?;
     check_keys(&snapshot, args)?;
     let omissions: Vec<_> = snapshot.history_warning.iter().chain(&snapshot.log_warnings).cloned().collect();
     if args.yes {

@@ -87,7 +87,7 @@ struct Order {
 /// The flags of `transfer-leader`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct TransferLeader {
-    /// Name or ID of the new leader [default: the most up-to-date voter]
+    /// Name or ID of the new leader [default: the healthiest voter]
     #[arg(long, value_name = "MEMBER")]
     to: Option<String>,
 

@@ -6,7 +6,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use clap::Args;
 use kuberaft_archiver::wall_time;
 use kuberaft_backup::{RestoreGoal, RestorePoint, parse_rfc3339};
-use kuberaft_client::client::ClientError;
 use kuberaft_client::client::wire::{KeyEntry, Text};
 use kuberaft_core::kv::{Keys, RangeRequest, Row, View};
 use kuberaft_core::wall_time::WallTime;
@@ -83,12 +82,7 @@ fn live_revision(goal: RestoreGoal, client: &ClientFlags) -> Result<Option<Revis
         RestoreGoal::Time(time) => UNIX_EPOCH + Duration::from_micros(time.0),
     };
     block_on(async {
-        client.cluster()?.revision_at(time).await.map(Some).map_err(|error| match error {
-            ClientError::Problem(problem) if problem.status == 404 => CliError::Failed(
-                "the member runs a version that records no times; upgrade it, or pass a revision".into(),
-            ),
-            error => client.explain(&error),
-        })
+        client.cluster()?.revision_at(time).await.map(Some).map_err(|error| client.explain(&error))
     })
 }
 

@@ -14,36 +14,34 @@ mod names;
 mod restore;
 mod retention;
 mod stream;
-pub use crate::archive::archiver::{
+pub use archive::archiver::{
     ArchiveSchedule, Archiver, ArchiverError, ArchiverEvent, RestorableWindow, StopError,
 };
-pub use crate::archive::bugs::ArchiveBug;
-pub use crate::archive::error::PointError;
-pub use crate::archive::inventory::{
-    Inventory, ListedBackup, LogReach, archive_bases, backups_in, inventory,
-};
-pub use crate::archive::ports::{
+pub use archive::bugs::ArchiveBug;
+pub use archive::error::PointError;
+pub use archive::inventory::{Inventory, ListedBackup, LogReach, archive_bases, backups_in, inventory};
+pub use archive::ports::{
     ArchiveClock, ArchiveSource, ArchiveStore, FailureCause, LogEnd, MemberPages, MemberRequest,
     StoreFailure, StoreFailureKind, StoreFull, StoreRequest, StoredFile,
 };
-pub use crate::archive::restore::{
+pub use archive::restore::{
     FoundState, ReplayedState, RestoreContext, RestoreGoal, RestoreNotice, RestorePoint,
 };
-pub use crate::calendar::{parse_rfc3339, rfc3339, stamp, utc};
-pub use crate::etcd::export::write_etcd_snapshot;
-pub use crate::etcd::file_hash::hash_of_snapshot;
-pub use crate::etcd::hash::{etcd_compaction_hash, etcd_hash};
-pub use crate::etcd::import::{EtcdSnapshot, EtcdTrust};
-pub use crate::etcd::messages::{authpb, key_value, leasepb, mvccpb, permission_message, signed};
-pub use crate::etcd::schema::{KEY_BUCKET, extras};
-pub use crate::follow::fence::foreign_fence;
+pub use calendar::{parse_rfc3339, rfc3339, stamp, utc};
+pub use etcd::export::write_etcd_snapshot;
+pub use etcd::file_hash::hash_of_snapshot;
+pub use etcd::hash::{etcd_compaction_hash, etcd_hash};
+pub use etcd::import::{EtcdSnapshot, EtcdTrust};
+pub use etcd::messages::{authpb, key_value, leasepb, mvccpb, permission_message, signed};
+pub use etcd::schema::{KEY_BUCKET, extras};
+pub use follow::fence::foreign_fence;
 #[cfg(feature = "encryption")]
-pub use crate::keyring::{KeyFileError, Keyring, Sealer, UnsealError, generate_key};
-pub use crate::names::{Backup, newest};
-pub use crate::restore::error::RestoreError;
-pub use crate::restore::ownership::Ownership;
-pub use crate::restore::restoration::Restoration;
-pub use crate::restore::survivor::Succession;
-pub use crate::restore::{ClaimedDirectory, OpenBackup, Restored, new_cluster_id};
-pub use crate::retention::Retention;
-pub use crate::stream::{as_backup, describe, verify_chunks, verify_state};
+pub use keyring::{KeyFileError, Keyring, Sealer, UnsealError, generate_key};
+pub use names::{Backup, newest};
+pub use restore::error::RestoreError;
+pub use restore::ownership::Ownership;
+pub use restore::restoration::Restoration;
+pub use restore::survivor::Succession;
+pub use restore::{ClaimedDirectory, OpenBackup, Restored, new_cluster_id};
+pub use retention::Retention;
+pub use stream::{as_backup, describe, verify_chunks, verify_state};

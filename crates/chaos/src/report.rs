@@ -46,13 +46,7 @@ pub struct RoundReport {
     pub longest_write_gap_by_service: Option<Duration>,
 }
 
-impl RoundReport {
-    /// Linearizable, and nothing lost.
-    #[must_use]
-    pub fn is_clean(&self) -> bool {
-        self.linearizable.is_ok() && self.lost_writes == 0
-    }
-}
+impl RoundReport {}
 
 /// What the checker made of a round's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

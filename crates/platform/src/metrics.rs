@@ -202,15 +202,6 @@ metrics! {
 }
 
 impl Metrics {
-    /// The text exposition of some metrics under other names. Each of `aliases` is a metric, its other name, and what its
-    /// label `peer` is called there.
-    ///
-    /// # Errors
-    /// A metric that cannot be encoded.
-    pub fn render_as(&self, aliases: &[(&str, &str, &str)]) -> Result<Vec<u8>, prometheus::Error> {
-        Scrape::of(self).render_as(aliases)
-    }
-
     /// The sum of a counter over all values of its labels.
     #[must_use]
     pub fn total(counters: &IntCounterVec) -> f64 {

@@ -182,7 +182,7 @@ fn show_largest(args: &DuFlags) -> Result<(), CliError> {
     let report = block_on(async {
         let limit = args.largest.unwrap_or(GROUPS_MAX as u64);
         let measured = sizes(&mut args.client.cluster()?, args.prefix.as_bytes(), limit, args.history).await;
-        measured.map_err(|error| args.client.explain_new_route(&error))
+        measured.map_err(|error| args.client.explain_client_route(&error))
     })?;
     if args.answer.output == Format::Json {
         return print::json(&report);

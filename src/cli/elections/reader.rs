@@ -1,15 +1,13 @@
 //! Finds a member whose record of elections is up to date.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kuberaft_client::client::ClusterClient;
 use kuberaft_client::client::internal::{ElectionsReport, elections};
-use kuberaft_client::client::{ClientError, ClusterClient};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::CliError;
 use crate::cli::client::ClientFlags;
-use crate::cli::outcome::Outcome;
 
 /// An ordinary election is over by then, and its winner waits no longer for the others' accounts of it.
 const PENDING_MAX: Duration = Duration::from_secs(3);
@@ -54,33 +52,8 @@ impl<'a> RecordReader<'a> {
         Ok(())
     }
 
-    /// Asks one member. During an upgrade, it passes over those that lack the route.
     async fn ask(&mut self) -> Result<ElectionsReport, CliError> {
-        let (endpoints, mut old) = (self.flags.endpoints.all()?, BTreeSet::new());
-        for _ in &endpoints {
-            match elections(&mut self.cluster).await {
-                Err(ClientError::Problem(problem)) if problem.status == 404 => {
-                    old.insert(self.cluster.endpoint().to_owned());
-                    self.move_on()?;
-                }
-                result => return result.map_err(|error| self.flags.explain(&error)),
-            }
-        }
-        // The client passes over a member that is down, so an old one has responded in its place.
-        let addresses = endpoints.iter().map(|endpoint| endpoint.address.to_string());
-        let silent: Vec<_> = addresses.filter(|address| !old.contains(address)).collect();
-        Err(if silent.is_empty() {
-            CliError::Failed(format!(
-                "the members at {} are too old for this command; their /metrics may have the record, as kuberaft_election_*",
-                self.flags.endpoints.names()
-            ))
-        } else {
-            let why = format!(
-                "no response from {}, and the other members are too old for this command",
-                silent.join(", ")
-            );
-            CliError::Detailed(Outcome::Unavailable, why)
-        })
+        elections(&mut self.cluster).await.map_err(|error| self.flags.explain(&error))
     }
 
     fn move_on(&mut self) -> Result<(), CliError> {

@@ -197,7 +197,7 @@ const APPLIED: &[(&str, &str, &str, &str)] = &[
     ("max-txn-ops", "1024", "", "txn_ops_max: 1024"),
     ("socket-reuse-port", "true", "", "reuses_ports: true"),
     ("wal-dir", "w", "", r#"wal_dir: Some("w")"#),
-    ("log-outputs", "stderr,f", "", r#"log_files: ["f"], logs_to_files_only: false"#),
+    ("log-outputs", "stderr,f", "", r#"files: ["f"], to_files_only: false"#),
     (
         "peer-client-cert-file",
         "x",
@@ -459,6 +459,9 @@ fn the_file_of_serve_closes_what_the_defaults_of_etcd_open() {
         .unwrap();
     let line = format!("KUBERAFT_CONFIG={} etcd", file.path().display());
     let found = settings(&line).unwrap();
-    assert!(found.contains(r#"allowed_hosts: [Name("a.example")], admin_access: Loopback"#), "{found}");
+    assert!(
+        found.contains(r#"allowed_hosts: [Name("a.example")]"#) && found.contains("admin_access: Loopback"),
+        "{found}"
+    );
     assert!(settings(&format!("{line} --listen-peer-urls=http://0.0.0.0:1")).is_err());
 }

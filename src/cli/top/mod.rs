@@ -61,7 +61,7 @@ pub(super) fn run(args: &TopFlags) -> Result<(), CliError> {
 
 impl TopFlags {
     async fn ask(&self, cluster: &mut ClusterClient) -> Result<TopReport, CliError> {
-        top(cluster, self.limit.into()).await.map_err(|error| self.client.explain_new_route(&error))
+        top(cluster, self.limit.into()).await.map_err(|error| self.client.explain_client_route(&error))
     }
 
     async fn refresh(&self, cluster: &mut ClusterClient, mut report: TopReport) -> Result<(), CliError> {

@@ -99,8 +99,7 @@ class Oracle:
         planned, self.cluster.planned_elections = self.cluster.planned_elections, 0
         if self.term - before != planned:
             self.violate(promise, f"the term rose from {before} to {self.term}, with {planned} planned elections")
-        # 0.1.3 keeps no record of the causes.
-        if self.term != before and self.cluster.request(leader, "GET", "/v1/elections").status != 404:
+        if self.term != before:
             for election in json.loads(self.cluster.command("elections", "--output=json"))["elections"]:
                 if election["term"] > before and election["cause"] != "hand_over":
                     self.violate(promise, f"the cause of term {election['term']} is {election['cause']}")

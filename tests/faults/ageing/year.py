@@ -77,7 +77,7 @@ class Year:
         self.oracle.check_restores(is_idle)
         if is_idle:
             if not self.oracle.check_idle_time_is_logged(yesterdays_index):
-                # A restarted member of 0.1.3 distrusts an entry that is a day later than its last, for three election
+                # Without that entry, a restarted member distrusts an entry that is a day later than its last, for three election
                 # timeouts. That would end the run, and hide whatever else is broken.
                 self.work()
             self.oracle.note_idle_restart(began)

@@ -249,10 +249,7 @@ def roll_back(cluster: Cluster, node: Node, previous: str) -> None:
     cluster.start(node)
     cluster.until(f"{node} is ready or exits", lambda: node.exit_code() is not None or oracle.ready_status(node))
     if (code := node.exit_code()) is not None:
-        if code != 1:
-            raise Violation(Promise.EXIT_CODE, f"the previous release exits with {code} on the data of {node}")
-        note("  its directory has a newer format; empty it")
-        start_empty(cluster, node)
+        raise Violation(Promise.EXIT_CODE, f"the previous release exits with {code} on the data of {node}")
     cluster.suspects.remove(node)
     cluster.converge()
 

@@ -341,7 +341,7 @@ fn a_service_account_needs_no_password_and_its_issuer_may_change_keys() {
     until("the new key is known", || get(projected_token(&new, "team:app", "kv"), "a/1").ok());
 }
 
-/// `tests/fixtures/record-access` makes both.
+/// `93a10ea7:tests/fixtures/record-access` made both.
 #[test]
 fn the_recorded_directory_and_backup_of_feature_level_3_keep_their_tenants() {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/0.1.0/access");

@@ -286,7 +286,7 @@ fn retention_removes_only_what_no_kept_base_needs() {
     assert_eq!(succeed(directory, &["export", "--from=archive", "--to-revision=3"]).lines().count(), 2);
 }
 
-/// `tests/fixtures/record-archive` makes it. The digests in its stamps prove that its entries are applied as they were then.
+/// `93a10ea7:tests/fixtures/record-archive` made it. The digests in its stamps prove that its entries are applied as they were then.
 #[test]
 fn the_archive_of_the_first_version_replays_to_the_same_state() {
     let (folder, fixture) =

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::time::Duration;
 
 use kuberaft_chaos::RelayMode;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::harness::{Cluster, Node, Port, Process, Relayed, fail, program, succeed, until};
+use crate::harness::{Cluster, Node, Process, Relayed, program, until};
 
 fn elections(node: &Node) -> BTreeSet<String> {
     let is_wanted = |line: &&str| {
@@ -167,35 +165,4 @@ fn the_command_leaves_a_member_that_is_cut_off_for_one_that_knows_the_election()
         let last: Value = watched().lines().last()?.parse().ok()?;
         (last["term"].as_u64() > Some(term.0)).then_some(())
     });
-}
-
-/// Returns the address of a server that responds to everything as a member of 0.1.3 does to `/v1/elections`.
-fn older_member() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let body = r#"{"type":"about:blank","title":"Not Found","status":404,"code":"not_found","detail":"no such path"}"#;
-    let head = "HTTP/1.1 404 Not Found\r\nContent-Type: application/problem+json\r\nConnection: close";
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-            let _ = write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        }
-    });
-    address
-}
-
-#[test]
-fn the_command_passes_over_members_of_an_earlier_release() {
-    let cluster = Cluster::start(1);
-    let (folder, older) = (cluster.directory.path(), older_member());
-    let mixed = format!("{older},{}", cluster.addresses()[0]);
-    let term = cluster.nodes[0].status().unwrap().term;
-    assert_eq!(rows(&succeed(folder, &["elections", "--endpoints", &mixed])), [format!("{term} - 1 start")]);
-    let said = fail(folder, &["elections", "--endpoints", &older], 1);
-    assert!(said.contains("too old for this command"), "{said}");
-
-    let down = Port::reserve();
-    let endpoints = format!("--endpoints={older},{}", down.address());
-    let said = fail(folder, &["elections", "--detailed-exit-codes", &endpoints], 8);
-    assert!(said.contains(&format!("no response from {}", down.address())), "{said}");
 }

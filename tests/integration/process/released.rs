@@ -1,5 +1,5 @@
 //! This version reads the data directory and the backup of each released version. `tests/fixtures/record` and
-//! `tests/fixtures/record-cluster` make them.
+//! `93a10ea7:tests/fixtures/record-cluster` made them.
 
 use std::fs::{self, File};
 use std::io::Read;

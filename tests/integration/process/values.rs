@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::harness::{Cluster, Node, flip, succeed, until};
 
-/// Gives a node the directory of format 6 that `tests/fixtures/record-values` made.
+/// Gives a node the directory of format 6 that `93a10ea7:tests/fixtures/record-values` made.
 pub(super) fn unpack(node: &Node) {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/0.1.0/values.tar.gz");
     tar::Archive::new(GzDecoder::new(File::open(fixture).unwrap())).unpack(node.data()).unwrap();

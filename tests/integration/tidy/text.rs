@@ -199,7 +199,8 @@ const DECIDING: &[&str] = &[
     "crates/node/src/service/",
     "crates/server/src/",
 ];
-const SHOWING: &[&str] = &["/load.rs", "/membership/workload.rs", "/transport/dial.rs"];
+const SHOWING: &[&str] =
+    &["/driver/handle/calls.rs", "/load.rs", "/membership/workload.rs", "/transport/dial.rs"];
 
 /// Returns the files below `folder` that are text, with their paths from the root.
 fn read(folder: &str) -> Vec<(String, String)> {

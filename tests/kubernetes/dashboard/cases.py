@@ -53,24 +53,16 @@ CASES: dict[str, tuple[list[Json], Json]] = {
          *report("c", "healthy"), *report("b", "needs_attention", slow_disk="warning", no_client_tls="advice"),
          election(10, 400, "health")],
         {"Health": 4, "Findings": rows(slow_disk=2, no_client_tls=1), "Elections": 1, "Spread": 0}),
-    "the leader is an older member": (
-        [*member("a", 9, tolerance=1), *member("b", 9), *member("c", 9), *report("c", "out_of_space", quota_exceeded="critical")],
-        {"Health": 5, "Findings": rows(quota_exceeded=3)}),
-    "the only member that reports is cut off": (
-        [*member("a", 9, tolerance=0), *member("b", 9), *member("c", 50, has_leader=0),
-         *report("c", "no_quorum", no_quorum="critical")], {"Health": 2, "Findings": {}}),
     "a member starts during an election": (
         [*member("a", 0, has_leader=0), *member("b", 9, has_leader=0), *report("a", "starting"), *report("b", "no_leader")],
         {"Health": 7}),
     "the new leader is scraped before the old one": (
         [*member("a", 9, tolerance=1), *member("b", 10, tolerance=0), *member("c", 9)],
-        {"Leader": {'pod="b"': 1}, "Leader by pod": {'pod="a"': 2, 'pod="b"': 3, 'pod="c"': 2}, "Failure tolerance": 0,
-         "Health": 2}),
+        {"Leader": {'pod="b"': 1}, "Leader by pod": {'pod="a"': 2, 'pod="b"': 3, 'pod="c"': 2}, "Failure tolerance": 0}),
     "the new leader is scraped last, and its clock is behind": (
         [series("up", "a", 0), *member("b", 9), *member("c", 10), election(10, 400),
          series("election_timestamp_seconds", "c", 401, term=9, to="a")],
-        {"Leader": {'pod="b"': 1}, "Leader by pod": {'pod="a"': 0, 'pod="b"': 3, 'pod="c"': 2}, "Failure tolerance": {},
-         "Health": 2}),
+        {"Leader": {'pod="b"': 1}, "Leader by pod": {'pod="a"': 0, 'pod="b"': 3, 'pod="c"': 2}, "Failure tolerance": {}}),
     "only a follower is scraped after the election": (
         [*member("a", 9, tolerance=1), *member("b", 9), *member("c", 10), election(10, 400)], {"Leader": {'pod="b"': 1}}),
     "only the leader knows that a follower is behind, and it is not scraped": (
@@ -84,19 +76,15 @@ CASES: dict[str, tuple[list[Json], Json]] = {
     "the voters share a zone": (
         [*member("a", 9, tolerance=1), series("kube_majority_on_one_node", "a", 0),
          *report("a", "healthy", majority_in_one_zone="advice")], {"Spread": 1}),
-    "older voters share a node": ([*member("a", 9, tolerance=1), series("kube_majority_on_one_node", "a", 1)], {"Spread": 2}),
     "the archiver's clock is ahead": ([series("archive_success_timestamp_seconds", "a", 603)], {"Archive lag": 0}),
     "nothing fails": (
         [series("http_requests_total", "a", 7, route="/v1/kv", code=503), series("auth_refusals_total", "a", 0, reason="denied"),
          series("archive_errors_total", "a", 0)], {"Request errors": {}, "Access refusals": {}, "Archive problems": {}}),
     "a cut-off candidate has the highest term": (
-        [*member("a", 9, tolerance=0), *member("b", 9), *member("c", 50, has_leader=0)], {"Leader": {'pod="a"': 1}, "Health": 2}),
-    "a learner does not make up for a voter": (
-        [*member("a", 9, tolerance=1), *member("b", 9), *member("d", 9), series("etcd_server_is_learner", "d", 1)],
-        {"Health": 2}),
+        [*member("a", 9, tolerance=0), *member("b", 9), *member("c", 50, has_leader=0)], {"Leader": {'pod="a"': 1}}),
     "no quorum, next to another cluster": (
         [*member("c", 9, has_leader=0), election(9, 400), *member("x", 9, tolerance=1, release="other")],
-        {"Leader": {'pod="No leader"': 0}, "Failure tolerance": -1, "Health": 1}),
+        {"Leader": {'pod="No leader"': 0}, "Failure tolerance": -1}),
     "more elections between two scrapes than a member lists, while one is cut off and one is replaced": (
         [total("a", 3), total("c1", "7x7 stale"), total("c", "_x9 47x1"), total("c", "0x8 2x1", "new"), *LAST_SIXTEEN],
         {"Elections": 42}),

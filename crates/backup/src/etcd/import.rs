@@ -74,20 +74,11 @@ impl EtcdSnapshot {
         database.map_or(path, |database| database).metadata().map_or(0, |metadata| metadata.len())
     }
 
-    /// Reads a snapshot, or a stopped member's data directory. A copy of a member's database has no checksum, and is taken only
-    /// if `unchecked` is set.
-    ///
-    /// # Errors
-    /// [`RestoreError::File`]; [`RestoreError::TooLarge`] names the keys whose values are too large.
-    pub fn open(path: &Path, unchecked: bool) -> Result<Self, RestoreError> {
-        Self::open_with(path, EtcdTrust { skips_checksum: unchecked, ..EtcdTrust::default() }, None)
-    }
-
     /// As [`Self::open`], with the large values in files in `scratch`.
     ///
     /// # Errors
     /// As there.
-    pub fn open_with(path: &Path, trust: EtcdTrust, scratch: Option<&Path>) -> Result<Self, RestoreError> {
+    pub fn open(path: &Path, trust: EtcdTrust, scratch: Option<&Path>) -> Result<Self, RestoreError> {
         let (member, is_folder) = (member::folder_of(path), path.is_dir());
         let mut log_warnings = Vec::new();
         let mut open = || {

@@ -8,6 +8,7 @@ use kuberaft_types::{LogIndex, LogTime, Revision};
 
 use super::hash::{etcd_compaction_hash, etcd_hash};
 use super::import::EtcdSnapshot;
+use crate::EtcdTrust;
 use crate::restore::error::RestoreError;
 
 /// What `etcdctl snapshot save` wrote of an etcd 3.7.3 with leases, deletions and a compaction.
@@ -16,7 +17,7 @@ const SAVED: &[u8] = include_bytes!("saved.db");
 fn open(content: &[u8], unchecked: bool) -> Result<EtcdSnapshot, RestoreError> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), content).unwrap();
-    EtcdSnapshot::open(file.path(), unchecked)
+    EtcdSnapshot::open(file.path(), EtcdTrust { skips_checksum: unchecked, ..EtcdTrust::default() }, None)
 }
 
 #[test]

@@ -10,7 +10,7 @@ use hyper::{HeaderMap, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuberaft_client::tls::{ConnectorSettings, IdentitySettings};
 use kuberaft_platform::metrics::Metrics;
-use kuberaft_platform::tls::{Acceptor, ClientPortSettings, Port};
+use kuberaft_platform::tls::{Acceptor, ClientPortSettings, Port, PortSettings};
 use kuberaft_types::Address;
 use rcgen::generate_simple_self_signed;
 use tempfile::TempDir;
@@ -35,7 +35,8 @@ fn identity(folder: &TempDir, name: &str) -> IdentitySettings {
 async fn serve(identity: &IdentitySettings, client: &IdentitySettings) -> Address {
     let metrics = Metrics::new();
     let settings = ClientPortSettings { identity: identity.clone(), client_ca: Some(client.cert.clone()) };
-    let acceptor = Acceptor::new(Arc::new(Port::client(settings, &metrics).unwrap()), &metrics);
+    let acceptor =
+        Acceptor::new(Arc::new(Port::client(settings, PortSettings::default(), &metrics).unwrap()), &metrics);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string().parse().unwrap();
     tokio::spawn(async move {

@@ -108,7 +108,7 @@ pub enum TlsError {
 
 fn pem_problem(error: &rustls::pki_types::pem::Error) -> String {
     if matches!(error, rustls::pki_types::pem::Error::NoItemsFound) {
-        "it has no `-----BEGIN` line for one; convert a DER, PKCS#12 or OpenSSH file to PEM first".to_owned()
+        "it has no `-----BEGIN` line for one; convert a DER, PKCS#12 or OpenSSH file to PEM first, and save a PEM file as UTF-8".to_owned()
     } else {
         error.to_string()
     }

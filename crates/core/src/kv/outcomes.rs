@@ -208,7 +208,7 @@ impl Outcomes {
         {
             self.remove(first);
         }
-        // The released records leave out evictions, after which a key may come again.
+        // Records that earlier releases have stored leave out evictions, after which a key may come again.
         if let Some((_, earlier)) = self.by_key.get(&outcome.key) {
             self.remove(earlier.index);
         }

@@ -47,24 +47,18 @@ pub use join::{
     silent_before_replaced,
 };
 pub use new_member::{NewMemberError, check_new_member, check_peer_addr};
+pub use place::{MembershipProblem, MembershipQuery, Misplacement, PlaceDoubts, PlaceInquiry, worth_asking};
 pub use reconcile::Reconciliation;
-pub use refounding::{
-    LONG_REVISION, Refounding, RefoundingSource, WasRemoved, first_revision, refound,
-    revision_after_refounding,
-};
+pub use refounding::{LONG_REVISION, Refounding, RefoundingSource, WasRemoved, first_revision, refound};
 pub use removal::{Removal, RemovedBy, proven_removal};
 pub use reservation::Reservation;
 pub use senders::{SenderStep, on_sender};
+pub use silence::{MemberSilence, SilenceCause};
 pub use stranded::stranded;
-pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};
-
-pub use crate::membership::place::{
-    MembershipProblem, MembershipQuery, Misplacement, PlaceDoubts, PlaceInquiry, worth_asking,
-};
-pub use crate::membership::silence::{MemberSilence, SilenceCause};
-pub use crate::membership::testimony::{Lineage, LogSummary, Testimony};
-pub use crate::membership::verdict::{
+pub use testimony::{Lineage, LogSummary, Testimony};
+pub use verdict::{
     LeaderCheck, Verdict, awaited_at_start, is_bystander, on_answer, on_call, on_call_when_empty, on_list,
     on_start,
 };
-pub use crate::membership::voting::{awaits_promotion, replacement};
+pub use voting::{awaits_promotion, replacement};
+pub use workload::{MemberHealth, Pod, Workload, is_majority_on_one_node};

@@ -91,7 +91,7 @@ const EPOCH_US: u64 = 1_735_689_600_000_000;
 /// If the data is ahead of the clock, a clock is or was wrong. The revision then rises by 10^9 and by the ticks since the
 /// backup, or by a `random` amount if its age is unknown.
 ///
-/// A cluster with revisions of 10^14 or more got them from [`revision_after_refounding`], and stays on that clock.
+/// A cluster with revisions of 10^14 or more got them from a restore by 0.1.0, which took the microseconds since 1970. It stays on that clock.
 #[must_use]
 pub fn first_revision(last: Revision, saved_us: Option<u64>, now_us: u64, random: u64) -> Revision {
     let clock = |us: u64| if last < LONG_REVISION { us.saturating_sub(EPOCH_US) / TICK_US } else { us };
@@ -107,17 +107,6 @@ pub fn first_revision(last: Revision, saved_us: Option<u64>, now_us: u64, random
 
 /// The first revision that Lua rounds when it prints a number, with 14 digits.
 pub const LONG_REVISION: Revision = Revision(100_000_000_000_000);
-
-/// The revision that earlier releases began a new cluster with; see [`first_revision`]. It is the present time, in microseconds since 1970. A cluster writes less than
-/// a million times a second, so no revision of an earlier one is as high, however often one backup is restored. A clock
-/// that stands far behind cannot lower it: then it rises by one to two thousand million, as `random` says.
-///
-/// Revisions stay below 2^53, and so exact in JSON, until the year 2255.
-#[must_use]
-pub fn revision_after_refounding(last: Revision, now_us: u64, random: u64) -> Revision {
-    let skipped = REVISIONS_SKIPPED + random % REVISIONS_SKIPPED;
-    Revision(now_us.max(last.0.saturating_add(skipped)))
-}
 
 impl Refounding {
     /// The last entry that the new cluster takes over, as its log knows it.
@@ -201,19 +190,6 @@ mod tests {
         assert_eq!((entry.index, entry.term, entry.time), (LogIndex(21), Term(2), LogTime(500)));
     }
 
-    #[test]
-    fn no_revision_of_before_comes_again() {
-        let year_2026_us = 1_767_225_600_000_000;
-        let first = revision_after_refounding(Revision(100), year_2026_us, 7);
-        assert_eq!(first, Revision(year_2026_us));
-        // The same backup once more, while the first cluster wrote a hundred thousand times in a second.
-        let second = revision_after_refounding(Revision(100), year_2026_us + 1_000_000, 7);
-        assert!(second > Revision(first.0 + 100_000));
-        assert!(second.0 < 1 << 53);
-        // A clock that begins in 1970.
-        assert_eq!(revision_after_refounding(first, 5, 7), Revision(first.0 + REVISIONS_SKIPPED + 7));
-    }
-
     const YEAR_2027_US: u64 = 1_798_761_600_000_000;
     const SECOND_US: u64 = 1_000_000;
 
@@ -237,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_cluster_with_long_revisions_stays_above_them() {
-        let old = |seconds| revision_after_refounding(Revision(100), YEAR_2027_US + seconds * SECOND_US, 7).0;
+        let old = |seconds| YEAR_2027_US + seconds * SECOND_US;
         assert!(restore(old(0) + 5, 1, 60) > old(59) + 90_000);
         assert!(first_revision(Revision(old(0)), None, 5, 7).0 > old(0) + REVISIONS_SKIPPED);
     }

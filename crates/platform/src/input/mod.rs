@@ -17,7 +17,5 @@ mod units;
 pub use json::{explain_json, json};
 pub use kuberaft_client::internal::{SMALL_FILE_BYTES_MAX, small_file, small_input, text};
 pub use records::{JsonRecord, JsonRecordError, JsonRecords};
-pub use spelling::{is_service_link, nearest};
+pub use spelling::{is_service_link, is_slip_for, nearest, typos_between};
 pub use units::{duration, seconds, size};
-
-pub use crate::input::spelling::{is_slip_for, typos_between};

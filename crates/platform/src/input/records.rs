@@ -118,6 +118,9 @@ impl<R: Read> JsonRecords<R> {
                     let is_enveloped = matches!(container, Container::Envelope(_));
                     JsonRecord { text: vec![b'{'], line: self.line, is_enveloped, offset: self.offset - 1 }
                 }
+                (Some(byte), _) if byte.is_ascii_control() => {
+                    return Err(self.wrong("this is not text; if the file is compressed, decompress it"));
+                }
                 _ => return Err(self.wrong(&format!("expected a JSON object, at column {}", self.offset))),
             };
             if let Some(record) = self.complete(record)? {
@@ -240,7 +243,8 @@ mod tests {
     fn a_mistake_is_reported_with_its_line() {
         let unclosed = format!("{{\"a\":1\n{}", "{\"a\":2}\n".repeat(20));
         let long = format!("{{\"a\":\"{}\"}}", "x".repeat(60));
-        let cases: [(&[u8], _); 10] = [
+        let cases: [(&[u8], _); 11] = [
+            (b"\x1f\x8b\x08\0", "1! this is not text; if the file is compressed"),
             (b"\xff\xfe{\0}\0\n\0{\0\"\0\x3d\xd8\"\0", "1 {}; is not UTF-8: line 2 "),
             (b"{\0}\0", "is not UTF-8: line 1 "),
             (b"{}\noops\n{}", "1 {}; 2! expected a JSON object, at column 1"),

@@ -36,7 +36,8 @@ impl Scrape {
         Ok(text)
     }
 
-    /// As [`Metrics::render_as`].
+    /// The text exposition of some metrics under other names. Each of `aliases` is a metric, its other name, and what its
+    /// label `peer` is called there.
     ///
     /// # Errors
     /// A metric that cannot be encoded.

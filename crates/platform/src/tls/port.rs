@@ -172,19 +172,11 @@ impl Port {
         Self::load(CertificateSource::Secret { source: SecretText::Held(secret), member, lifetime }, metrics)
     }
 
-    /// The client port's.
-    ///
-    /// # Errors
-    /// A file that cannot be used.
-    pub fn client(settings: ClientPortSettings, metrics: &Metrics) -> Result<Self, TlsError> {
-        Self::restricted_client(settings, PortSettings::default(), metrics)
-    }
-
     /// The client port's, with restrictions.
     ///
     /// # Errors
     /// A file that cannot be used.
-    pub fn restricted_client(
+    pub fn client(
         settings: ClientPortSettings,
         restrictions: PortSettings,
         metrics: &Metrics,

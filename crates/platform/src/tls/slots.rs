@@ -109,20 +109,6 @@ impl Slots {
         self.open().len()
     }
 
-    /// Waits until no connection is left.
-    pub async fn all_free(&self) {
-        loop {
-            let freed = self.0.freed.notified();
-            if self.taken() == 0 {
-                return;
-            }
-            tokio::select! {
-                () = freed => {}
-                () = tokio::time::sleep(LOOK_INTERVAL) => {}
-            }
-        }
-    }
-
     fn open(&self) -> MutexGuard<'_, HashMap<u64, OpenConnection>> {
         self.0.open.lock()
     }
@@ -185,6 +171,6 @@ mod tests {
         };
         let (again, ()) = tokio::join!(slots.take(), ended);
         drop((again, taken, newer));
-        slots.all_free().await;
+        assert_eq!(slots.taken(), 0);
     }
 }

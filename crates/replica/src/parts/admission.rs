@@ -41,16 +41,6 @@ pub enum MessageRefused {
     Forwarded(CommandError),
 }
 
-/// Whether a correct peer could have sent the message, and a node of feature level `understood` could apply what it
-/// carries.
-///
-/// # Errors
-/// The first rule that it breaks.
-pub fn check(message: &Message, understood: FeatureLevel) -> Result<(), MessageRefused> {
-    message.check()?;
-    check_content(message, understood)
-}
-
 /// The part of [`check`] that looks into what entries carry.
 ///
 /// # Errors
@@ -157,23 +147,23 @@ mod tests {
     fn no_entry_gets_in_that_cannot_be_applied() {
         let (key, condition) = (Bytes::from_static(b"k"), Condition::Always);
         let good = Command::from(Txn::delete(key, condition)).encode();
-        assert_eq!(check(&append(good.clone()), FeatureLevel(0)), Ok(()));
-        assert_eq!(check(&forward(good), FeatureLevel(0)), Ok(()));
+        assert_eq!(check_content(&append(good.clone()), FeatureLevel(0)), Ok(()));
+        assert_eq!(check_content(&forward(good), FeatureLevel(0)), Ok(()));
         let poison = Bytes::from_static(b"\x01\x01");
         assert_eq!(
-            check(&append(poison.clone()), FeatureLevel(0)).unwrap_err().to_string(),
+            check_content(&append(poison.clone()), FeatureLevel(0)).unwrap_err().to_string(),
             "entry 1: not a command: cut short"
         );
         assert_eq!(
-            check(&forward(poison), FeatureLevel(0)).unwrap_err().to_string(),
+            check_content(&forward(poison), FeatureLevel(0)).unwrap_err().to_string(),
             "a forwarded write: not a command: cut short"
         );
         let newer = Bytes::from_static(b"\xff new");
         assert_eq!(
-            check(&append(newer.clone()), FeatureLevel(0)).unwrap_err().to_string(),
+            check_content(&append(newer.clone()), FeatureLevel(0)).unwrap_err().to_string(),
             "entry 1: not a command: unknown version"
         );
-        assert_eq!(check(&forward(newer), FeatureLevel(0)), Ok(()));
+        assert_eq!(check_content(&forward(newer), FeatureLevel(0)), Ok(()));
     }
 
     #[test]
@@ -186,8 +176,8 @@ mod tests {
             let (needed, understood) = (FeatureLevel(needed), FeatureLevel(understood));
             Err(MessageRefused::Level { index: LogIndex(1), needed, understood })
         };
-        assert_eq!(check(&append(command.clone()), FeatureLevel(0)), level(1, 0));
-        assert_eq!(check(&append(command), FeatureLevel(1)), Ok(()));
+        assert_eq!(check_content(&append(command.clone()), FeatureLevel(0)), level(1, 0));
+        assert_eq!(check_content(&append(command), FeatureLevel(1)), Ok(()));
         let voters = [(kuberaft_types::NodeId(1), kuberaft_raft::Member::default())].into();
         let feature_level = FeatureLevel(2);
         let raised = Configuration { voters, feature_level, ..Configuration::default() };

@@ -33,6 +33,10 @@ mod sync_file_range;
 pub mod wal;
 
 pub use ballast::Ballast;
+pub use data_dir::foreign::BOLT_MAGIC;
+pub use data_dir::log_place::{find_log, refuse_lost_data};
+pub use data_dir::member_mark::mark_as_member;
+pub use data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
 pub use data_dir::{
     AuditRecord, BootstrapIntent, Cause, DataDir, Identity, NewData, Place, Remake, Tombstone, claim_empty,
     is_empty, kept_aside, refuse_foreign, set_aside,
@@ -40,13 +44,8 @@ pub use data_dir::{
 pub use error::{Damage, PlaceMismatch, StorageError};
 pub use fit::{Fit, check_fit};
 pub use lock::Lock;
+pub use pace::pause_after;
 pub use state::Checkpoint;
-
-pub use crate::storage::data_dir::foreign::BOLT_MAGIC;
-pub use crate::storage::data_dir::log_place::{find_log, refuse_lost_data};
-pub use crate::storage::data_dir::member_mark::mark_as_member;
-pub use crate::storage::data_dir::unfinished::{Invocation, Marker, abandon_recovery, abandon_restore};
-pub use crate::storage::pace::pause_after;
-pub use crate::storage::wal::salvage::salvage_log;
-pub use crate::storage::wal::scrub::SegmentCheck;
-pub use crate::storage::wal::segment::closed_segment_bytes;
+pub use wal::salvage::salvage_log;
+pub use wal::scrub::SegmentCheck;
+pub use wal::segment::closed_segment_bytes;

@@ -47,7 +47,7 @@ mod value_cache;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use clock::now;
+pub use clock::{now, wall_time};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use handle::MemoryReplica;
 pub use handle::{
@@ -55,22 +55,19 @@ pub use handle::{
     NextEvent, Observation, Observed, Payload, PeerStatus, Refusal, RefusalReason, ReplicaStatus, RoleName,
     Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, WriteSource, unix_ms,
 };
-pub use inbox::Inbox;
+pub use inbox::{Inbox, PeerNews, note_news};
 use kuberaft_raft::Message;
 pub use kuberaft_raft::internal::ElectionCause;
 use kuberaft_replica::storage::space::Space;
 use kuberaft_replica::storage::wal::Options;
 use kuberaft_types::NodeId;
+pub use launch::{ReplicaHost, launch_on_disk};
+#[cfg(any(test, feature = "fuzzing"))]
+pub use memory_replica::cluster::MemoryCluster;
 pub use shutdown::{ReplicaFailure, RunningReplica};
 pub use snapshots::SendSnapshot;
 pub use space_thread::FreeBytes;
-
-pub use crate::driver::clock::wall_time;
-pub use crate::driver::inbox::{PeerNews, note_news};
-pub use crate::driver::launch::{ReplicaHost, launch_on_disk};
-#[cfg(any(test, feature = "fuzzing"))]
-pub use crate::driver::memory_replica::cluster::MemoryCluster;
-pub use crate::driver::supervised::{SupervisedReplica, replica_facts};
+pub use supervised::{SupervisedReplica, replica_facts};
 
 /// Limits and intervals of the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]

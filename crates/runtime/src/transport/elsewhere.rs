@@ -2,18 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use kuberaft_core::membership::{AdminError, Astray, HelloAnswer, InitialCluster, PlaceInquiry, astray};
+use kuberaft_core::membership::{AdminError, Astray, HelloAnswer, InitialCluster, PlaceInquiry};
 #[doc(inline)]
 pub use kuberaft_core::membership::{MembershipProblem, MembershipQuery, Misplacement};
 
 use super::administration::Asker;
 use super::dial::Resolver;
 use super::question::{Question, Silences};
-
-/// Pause between two rounds of questions.
-const ELSEWHERE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What was said already: each warning once for each change.
 #[derive(Default)]
@@ -33,29 +29,6 @@ impl LoggedWarnings {
 }
 
 impl Asker<'_> {
-    /// Asks until the answers show that this node is not one of theirs. If its addition was lost, it asks to be added again.
-    /// `whom` says before each round which members to ask, or that it is not worth asking; `report` is told what is wrong
-    /// after each round.
-    pub async fn watch(
-        &self,
-        whom: impl AsyncFn() -> Option<MembershipQuery>,
-        report: impl Fn(MembershipProblem) + Sync,
-    ) -> Misplacement {
-        let mut check = PlaceCheck::default();
-        loop {
-            tokio::time::sleep(ELSEWHERE_INTERVAL).await;
-            let judge_list = |list: &_, answers: &_| astray(&self.local.name, self.cluster_id, list, answers);
-            match whom().await {
-                None => report(MembershipProblem::default()),
-                Some(query) => {
-                    if let Some(misplacement) = check.round(self, &query, judge_list, &report).await {
-                        return misplacement;
-                    }
-                }
-            }
-        }
-    }
-
     async fn rejoin(&self, peers: &[String], said: &mut LoggedWarnings) {
         if peers.is_empty() {
             return;
@@ -81,7 +54,7 @@ fn with_claimed(resolver: &Resolver, claimed: BTreeMap<String, String>) -> Resol
     })
 }
 
-/// What one round of [`Asker::watch`] leaves to the next.
+/// What one round of questions leaves to the next.
 #[derive(Default)]
 pub struct PlaceCheck {
     inquiry: PlaceInquiry,

@@ -51,23 +51,19 @@ pub use bootstrap::{
 };
 pub use convert::{ENTRY_BYTES_MAX, GRPC_BYTES_MAX, ITEMS_MAX, Malformed};
 pub use dial::{Resolver, Silence};
-pub use directory::{PeerDirectory, PeerInfo};
-pub use elsewhere::{MembershipProblem, MembershipQuery, Misplacement};
+pub use directory::{PeerDirectory, PeerInfo, directory_of};
+pub use elsewhere::{MembershipProblem, MembershipQuery, Misplacement, PlaceCheck};
 pub use outbox::SendError;
 pub use peers::{OnLost, Peers, PeersContext};
 pub use question::who_answers;
+pub use repair_client::Consultation;
+pub use repair_service::RepairPort;
 pub use reports::LocalReports;
 pub use senders::Neighbours;
-pub use service::{MessageSink, PeerService, ReplicaPort};
+pub use service::{MessageSink, PeerService, ReplicaPort, serve_peers};
 pub use settings::TransportSettings;
 pub use snapshot_sender::{OnSnapshotEnd, StillLeads};
-
-pub use crate::transport::directory::directory_of;
-pub use crate::transport::elsewhere::PlaceCheck;
-pub use crate::transport::repair_client::Consultation;
-pub use crate::transport::repair_service::RepairPort;
-pub use crate::transport::service::serve_peers;
-pub use crate::transport::witness::{Testify, Witness};
+pub use witness::{Testify, Witness};
 
 /// What a peer makes of a message: encoded, decoded and checked; `None` if its checks refuse it. For the simulator.
 #[must_use]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kuberaft_core::membership::Workload;
 use kuberaft_core::membership::latch::Latch;
+use kuberaft_core::supervisor::PodFate;
 use kuberaft_types::ClusterId;
 use serde_json::{Value, json};
 
@@ -269,26 +270,26 @@ async fn only_a_fresh_and_sure_answer_makes_a_stop_a_scale_down() {
     kube.settings.pod = "kv-3".into();
     for (what, set, expected) in cases {
         server.put("statefulsets", set);
-        assert_eq!(kube.is_scaled_below().await, expected, "{what}");
+        assert_eq!(kube.fate().await == PodFate::Surplus, expected, "{what}");
     }
     server.put("statefulsets", of(1, 0));
     for resource in ["statefulsets", "pods"] {
         for code in [401, 403, 404, 429, 500, 503] {
             server.fail("GET", resource, Fault::Status(code), 1);
-            assert!(!kube.is_scaled_below().await, "{code} on {resource}");
+            assert_ne!(kube.fate().await, PodFate::Surplus, "{code} on {resource}");
         }
         server.fail("GET", resource, Fault::Silence, 1);
-        assert!(!kube.is_scaled_below().await, "no answer on {resource}");
+        assert_ne!(kube.fate().await, PodFate::Surplus, "no answer on {resource}");
     }
-    assert!(kube.is_scaled_below().await, "asked again");
+    assert_eq!(kube.fate().await, PodFate::Surplus, "asked again");
     let mut successor = pod(3, None);
     successor["metadata"]["uid"] = json!("successor");
     server.put("pods", successor);
-    assert!(!kube.is_scaled_below().await, "the pod of this name is another one now");
+    assert_ne!(kube.fate().await, PodFate::Surplus, "the pod of this name is another one now");
     server.remove("statefulsets", "kv");
-    assert!(!kube.is_scaled_below().await, "no StatefulSet");
+    assert_ne!(kube.fate().await, PodFate::Surplus, "no StatefulSet");
     server.set_away(true);
-    assert!(!kube.is_scaled_below().await, "no API server");
+    assert_ne!(kube.fate().await, PodFate::Surplus, "no API server");
 }
 
 fn workload() -> Workload {
@@ -393,7 +394,7 @@ async fn an_event_names_the_pods_uid_and_is_published_once() {
 async fn a_denial_tells_a_stopping_pod_nothing() {
     let server = ApiServer::start().await;
     server.fail("GET", "statefulsets", Fault::Status(403), 1);
-    assert_eq!(kube(&server).fate().await, kuberaft_core::supervisor::PodFate::Unanswered);
+    assert_eq!(kube(&server).fate().await, PodFate::Unanswered);
 }
 
 #[tokio::test]

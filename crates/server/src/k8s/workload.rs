@@ -60,11 +60,6 @@ impl Kube {
         Ok(owner.map(|owner| owner.uid.clone()))
     }
 
-    /// Whether this pod stops for good, as its StatefulSet was scaled down. Without a sure sign it does not.
-    pub async fn is_scaled_below(&self) -> bool {
-        self.fate().await == PodFate::Surplus
-    }
-
     /// Reads why this pod stops.
     pub(crate) async fn fate(&self) -> PodFate {
         let error = match self.read_fate().await {

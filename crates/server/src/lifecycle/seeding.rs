@@ -96,7 +96,7 @@ pub(super) async fn install(
     let key_bytes_max = listening.service.settings.key_bytes_max;
     let seed = move || {
         let path = file.0.clone();
-        let snapshot = EtcdSnapshot::open_with(&path, EtcdTrust::default(), Some(&config.data_dir))?;
+        let snapshot = EtcdSnapshot::open(&path, EtcdTrust::default(), Some(&config.data_dir))?;
         drop(file);
         if let Some(keys) = snapshot.long_keys(key_bytes_max) {
             return Err(io::Error::other(format!(

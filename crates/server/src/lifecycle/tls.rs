@@ -57,7 +57,7 @@ impl Tls {
         }
         let restrictions = options.client_tls.clone();
         let client = match &settings.client {
-            Some(files) => Some(Port::restricted_client(files.clone(), restrictions, metrics)?),
+            Some(files) => Some(Port::client(files.clone(), restrictions, metrics)?),
             None if options.self_signs_for_clients => {
                 let told = config.advertise_client_addr.iter().map(|address| address.host.clone());
                 Some(Port::self_signed_client(

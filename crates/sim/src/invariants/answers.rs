@@ -81,14 +81,6 @@ impl Invariants {
         checked
     }
 
-    /// A client is told how its question ended. When it was asked, clients knew of entries up to `known`.
-    ///
-    /// # Errors
-    /// It is not what was done, or not what the store held, or a state that is too old.
-    pub fn told(&mut self, call: &ClientCall, known: LogIndex, ending: &Ending) -> CheckResult {
-        self.told_to(&Principal::Member, call, known, &Reply::Ended(ending.clone()))
-    }
-
     /// The same for a client that may lack permission.
     pub(crate) fn told_to(
         &mut self,

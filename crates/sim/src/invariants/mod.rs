@@ -190,12 +190,6 @@ impl Invariants {
         self.nodes[node].durable.last()
     }
 
-    /// Who won a term's election.
-    #[must_use]
-    pub fn winner(&self, term: Term) -> Option<usize> {
-        self.winners.get(&term).map(|(node, _)| *node)
-    }
-
     /// Elections won so far.
     #[must_use]
     pub fn elections(&self) -> usize {

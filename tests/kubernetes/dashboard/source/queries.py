@@ -17,16 +17,12 @@ def at_leader(metric: str) -> str:
     return f"{metric}{{%}} and on (instance) topk(1, {CLAIMS})"
 
 
-LED_VOTERS = f"sum({HAS_LEADER} unless on (pod) etcd_server_is_learner{{%}} == 1)"
 VOTERS = "max(kuberaft_raft_voters{%} and kuberaft_raft_has_leader{%} == 1)"
 REPORTED_TOLERANCE = f"max({at_leader('kuberaft_raft_failure_tolerance')})"
 # Only the leader knows it, so there is none until a new leader is scraped. -1 is an outage: no member knows a leader.
 TOLERANCE = f"{REPORTED_TOLERANCE} or (0 * max(up{{%}}) - 1 unless on () kuberaft_raft_has_leader{{%}} == 1)"
-DEGRADED = f"{LED_VOTERS} < {VOTERS} or {REPORTED_TOLERANCE} < floor(({VOTERS} - 1) / 2)"
-INFERRED_HEALTH = f"2 * group({DEGRADED}) or 1 + 2 * max(kuberaft_raft_has_leader{{%}}) or 0 * max(up{{%}})"
 
 # The member whose report counts, as in `kuberaft status`: one that knows a leader, in the highest term, preferably the leader.
-# There is none if only older members know a leader, because a member that is cut off from them sees an outage.
 REPORTER = ("topk(1, 2 * kuberaft_raft_term{%} + kuberaft_raft_is_leader{%}"
             " and kuberaft_raft_has_leader{%} == scalar(max(kuberaft_raft_has_leader{%}))"
             " and on (instance) kuberaft_health_state{%})")
@@ -41,7 +37,7 @@ def reported(metric: str, label: str, numbers: dict[str, int]) -> str:
 STATES = {"no_quorum": 1, "degraded": 2, "healthy": 3, "needs_attention": 4, "out_of_space": 5, "fenced": 6, "no_leader": 7,
           "starting": 8}
 # A deleted pod is no target, so not even `up` shows that all are gone. That is -1.
-HEALTH = f"max({reported('kuberaft_health_state', 'state', STATES)}) or {INFERRED_HEALTH} or vector(-1)"
+HEALTH = f"max({reported('kuberaft_health_state', 'state', STATES)}) or 0 * max(up{{%}}) or vector(-1)"
 # The time before the first scrape is not an outage. That is -2.
 HEALTH_OVER_TIME = f"({HEALTH}) and on () last_over_time(up{{%}}[1d]) or vector(-2)"
 # The gauge is 0 outside Kubernetes, wherever the voters run, so the findings come first.

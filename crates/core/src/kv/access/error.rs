@@ -124,46 +124,4 @@ pub enum AccessError {
     Garbled,
 }
 
-impl AccessError {
-    /// All of them.
-    pub const ALL: &[Self] = &[
-        Self::NoCredentials,
-        Self::InvalidToken,
-        Self::OldToken,
-        Self::WrongPassword,
-        Self::NoPassword,
-        Self::PermissionDenied,
-        Self::UnknownUser,
-        Self::Passwordless,
-        Self::NotEnabled,
-        Self::NotEnabledYet,
-        Self::VerifyOnly,
-        Self::NoRootUser,
-        Self::NoRootRole,
-        Self::RootProtected,
-        Self::EmptyUserName,
-        Self::EmptyRoleName,
-        Self::UserExists,
-        Self::RoleExists,
-        Self::UserNotFound,
-        Self::RoleNotFound,
-        Self::RoleNotGranted,
-        Self::PermissionNotGranted,
-        Self::InvalidRange,
-        Self::Declared,
-        Self::TooLarge,
-        Self::InvalidQuota,
-        Self::QuotasOverlap,
-        Self::QuotaNotFound,
-        Self::OverQuota,
-        Self::TooManyLeases,
-        Self::TooManyOutcomes,
-        Self::TooManyPinned,
-        Self::TooManyLogouts,
-        Self::OutcomeTooLarge,
-        Self::ReadOnly,
-        Self::Fenced,
-        Self::WrongPhase,
-        Self::Garbled,
-    ];
-}
+impl AccessError {}

@@ -302,7 +302,7 @@ impl Row {
     }
 
     fn value_at(&self) -> usize {
-        // An empty value in its place would be a wrong result. No released function returns a stub.
+        // An empty value in its place would be a wrong result.
         assert!(!self.is_stub(), "the value of revision {} is used before it is loaded", self.revision());
         self.key_range().end
     }

@@ -61,7 +61,6 @@ impl AdministratorIdentity {
 /// Tells administrators from others, by every secret that is trusted. Made again when the secrets change.
 pub struct Administrators {
     tokens: Vec<String>,
-    roots: Arc<RootCertStore>,
     verifier: Arc<dyn ClientCertVerifier>,
     name: ServerName<'static>,
 }
@@ -100,14 +99,12 @@ impl PeerSecrets {
         for secret in &self.secrets {
             roots.add(Authority::new("administrators", secret)?.certificate().clone())?;
         }
-        let roots = Arc::new(roots);
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), certificates::provider())
-                .build()
-                .map_err(|error| TlsError::Derive(error.to_string()))?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), certificates::provider())
+            .build()
+            .map_err(|error| TlsError::Derive(error.to_string()))?;
         let tokens = self.secrets.iter().map(token).collect::<Result<_, _>>()?;
         let name = certificates::server_name(ADMINISTRATOR)?;
-        Ok(Administrators { tokens, roots, verifier, name })
+        Ok(Administrators { tokens, verifier, name })
     }
 }
 
@@ -126,12 +123,6 @@ impl Administrators {
         let is_named = |parsed: &ParsedCertificate<'_>| verify_server_name(parsed, &self.name).is_ok();
         self.verifier.verify_client_cert(certificate, &[], UnixTime::now()).is_ok()
             && ParsedCertificate::try_from(certificate).as_ref().is_ok_and(is_named)
-    }
-
-    /// The authorities, to be trusted in the handshake on top of those of other clients.
-    #[must_use]
-    pub fn roots(&self) -> &Arc<RootCertStore> {
-        &self.roots
     }
 }
 

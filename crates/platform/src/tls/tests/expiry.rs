@@ -32,7 +32,11 @@ fn also_trust(trusting: &TestAuthority, other: &TestAuthority) {
 
 async fn serve(settings: ClientPortSettings) -> String {
     let metrics = Metrics::new();
-    greet(Acceptor::new(Arc::new(Port::client(settings, &metrics).unwrap()), &metrics)).await
+    greet(Acceptor::new(
+        Arc::new(Port::client(settings, PortSettings::default(), &metrics).unwrap()),
+        &metrics,
+    ))
+    .await
 }
 
 #[tokio::test]
@@ -77,13 +81,13 @@ fn a_ca_ends_while_it_is_loaded_and_the_metric_says_when() {
     assert!(authorities.verify_client_cert(&leaf, &[], at(YEAR_2050_S + 1)).is_err());
 
     let metrics = Metrics::new();
-    Port::client(ending.client_port(true), &metrics).unwrap();
+    Port::client(ending.client_port(true), PortSettings::default(), &metrics).unwrap();
     peer_tls(ending.peer(&["a"]), &metrics);
     // A chain ends with its first certificate.
     let chained = ending.client_port(false);
     let chain = [&chained.identity.cert, &ending.ca()].map(|path| fs::read(path).unwrap()).concat();
     fs::write(&chained.identity.cert, chain).unwrap();
-    Port::client(chained, &metrics).unwrap();
+    Port::client(chained, PortSettings::default(), &metrics).unwrap();
     for purpose in ["client_ca", "peer_ca", "client"] {
         let expiry = metrics.tls_certificate_expiry_seconds.with_label_values(&[purpose]).get();
         assert_eq!(u64::try_from(expiry), Ok(YEAR_2050_S), "{purpose}");
@@ -93,7 +97,10 @@ fn a_ca_ends_while_it_is_loaded_and_the_metric_says_when() {
 #[test]
 fn a_file_with_only_expired_cas_stops_the_start() {
     let expired = authority(|ca| ca.not_after = date_time_ymd(2001, 1, 1));
-    let error = Port::client(expired.client_port(true), &Metrics::new()).err().unwrap().to_string();
+    let error = Port::client(expired.client_port(true), PortSettings::default(), &Metrics::new())
+        .err()
+        .unwrap()
+        .to_string();
     assert!(error.contains("all of them have expired"), "{error}");
 }
 
@@ -146,7 +153,7 @@ async fn neither_a_port_nor_a_connector_resumes_a_session() {
             version_max: Some(version),
             ..PortSettings::default()
         };
-        let port = Port::restricted_client(settings.clone(), only.clone(), &Metrics::new()).unwrap();
+        let port = Port::client(settings.clone(), only.clone(), &Metrics::new()).unwrap();
         let own_server = Arc::clone(&port.material().server);
         let (provider, versions) = only.protocol();
         let builder =

@@ -173,7 +173,7 @@ async fn a_peer_must_have_the_name_that_it_is_dialled_by() {
 async fn clients_verify_the_node_and_show_a_certificate_if_it_wants_one() {
     let metrics = Metrics::new();
     let authority = TestAuthority::new();
-    let open = Port::client(authority.client_port(false), &metrics).unwrap();
+    let open = Port::client(authority.client_port(false), PortSettings::default(), &metrics).unwrap();
     let address = greet(Acceptor::new(Arc::new(open), &metrics)).await;
     let connector = Connector::new(&authority.trusting()).unwrap();
     assert_eq!(asked(&connector, &address).await.unwrap(), "hello");
@@ -183,7 +183,7 @@ async fn clients_verify_the_node_and_show_a_certificate_if_it_wants_one() {
         asked(&Connector::new(&TestAuthority::new().trusting()).unwrap(), &address).await.unwrap_err();
     assert!(error.contains("UnknownIssuer"), "{error}");
 
-    let closed = Port::client(authority.client_port(true), &metrics).unwrap();
+    let closed = Port::client(authority.client_port(true), PortSettings::default(), &metrics).unwrap();
     let address = greet(Acceptor::new(Arc::new(closed), &metrics)).await;
     let error = asked(&connector, &address).await.unwrap_err();
     assert!(error.contains("requires a client certificate"), "{error}");
@@ -196,7 +196,8 @@ async fn clients_verify_the_node_and_show_a_certificate_if_it_wants_one() {
 async fn what_is_no_tls_is_refused_and_slowness_is_cut() {
     let metrics = Metrics::new();
     let authority = TestAuthority::new();
-    let port = Arc::new(Port::client(authority.client_port(false), &metrics).unwrap());
+    let port =
+        Arc::new(Port::client(authority.client_port(false), PortSettings::default(), &metrics).unwrap());
     let acceptor = Acceptor::with_timeout(port, &metrics, Duration::from_millis(50));
     let address = greet(acceptor).await;
     let told = async |bytes: &[u8]| {

@@ -39,7 +39,7 @@ impl TestAuthority {
     }
 
     fn restricted(&self, restrictions: PortSettings) -> Result<Arc<Port>, TlsError> {
-        Port::restricted_client(self.client_port(true), restrictions, &Metrics::new()).map(Arc::new)
+        Port::client(self.client_port(true), restrictions, &Metrics::new()).map(Arc::new)
     }
 }
 
@@ -69,7 +69,7 @@ async fn a_port_speaks_only_the_chosen_version_and_suite() {
     let cipher_suites = vec!["TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305".into()];
     let restrictions =
         PortSettings { version_max: Some(TlsVersion::Tls12), cipher_suites, ..PortSettings::default() };
-    let port = Port::restricted_client(authority.client_port(false), restrictions, &Metrics::new()).unwrap();
+    let port = Port::client(authority.client_port(false), restrictions, &Metrics::new()).unwrap();
     let tcp = TcpStream::connect(greet(Acceptor::new(Arc::new(port), &Metrics::new())).await).await.unwrap();
     let wire = Connector::new(&authority.trusting()).unwrap().connect("localhost", tcp).await.unwrap();
     let Wire::Tls(tls) = wire else { panic!("no TLS") };

@@ -120,17 +120,6 @@ impl Replay {
         self.is_done
     }
 
-    /// Applies the pages of an object. Entries that are applied already are skipped.
-    ///
-    /// # Errors
-    /// The object cannot be used, and neither can this replay.
-    pub fn take(&mut self, mut object: Bytes) -> Result<(), ArchiveError> {
-        while !object.is_empty() && !self.is_done {
-            self.take_page(ArchivePage::decode(&mut object)?)?;
-        }
-        Ok(())
-    }
-
     /// Returns the state at the goal, or the last one before it that the objects have given.
     #[must_use]
     pub fn finish(self) -> Replayed {

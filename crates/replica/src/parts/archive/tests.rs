@@ -67,7 +67,7 @@ fn history() -> RecordedLog {
 /// The index, digest and time that a replay reaches.
 fn replay(history: &RecordedLog, goal: ReplayGoal) -> Result<(u64, u64, u64), ArchiveError> {
     let mut replay = Replay::begin(&mut &history.backup[..], goal).unwrap();
-    history.pages.iter().try_for_each(|page| replay.take(page.encode()))?;
+    history.pages.iter().try_for_each(|page| replay.take_page(ArchivePage::decode(&mut page.encode())?))?;
     let Replayed { cut, unix_ms } = replay.finish();
     Ok((cut.snapshot.position.index.0, cut.view.hash(), unix_ms))
 }

@@ -51,30 +51,26 @@ use std::{fs, io};
 pub(super) use audit::read as read_audit;
 pub use audit::{AuditRecord, Cause};
 pub(in crate::storage) use damaged::place_for_damaged_state;
-pub use foreign::refuse_foreign;
-use kuberaft_raft::{AppendEntries, Configuration};
-use kuberaft_types::{ClusterId, NodeId};
-pub use place::Place;
-pub use remade::{NewData, Remake, claim_empty, is_empty};
-use serde::{Deserialize, Serialize};
-pub use set_aside::{Tombstone, kept_aside, set_aside};
-
-pub use super::data_dir::damaged::{
+pub use damaged::{
     DamageSigns, DamagedData, Examination, examine, is_read_error, is_state_error, loss_of, state_bytes,
     takes_new_files, works_again,
 };
-pub use super::data_dir::foreign::quoted;
-pub use super::data_dir::formation::{FormationInbox, FormationOrder};
-pub use super::data_dir::nearby::earlier_data;
-pub use super::data_dir::notes::{
-    ScrubPlace, record_notes, record_repairs, recorded_notes, recorded_repairs,
-};
-pub use super::data_dir::opened::{OpenedData, open_without_state};
-pub use super::data_dir::overtaken::{
+pub use foreign::{quoted, refuse_foreign};
+pub use formation::{FormationInbox, FormationOrder};
+use kuberaft_raft::{AppendEntries, Configuration};
+use kuberaft_types::{ClusterId, NodeId};
+pub use nearby::earlier_data;
+pub use notes::{ScrubPlace, record_notes, record_repairs, recorded_notes, recorded_repairs};
+pub use opened::{OpenedData, open_without_state};
+pub use overtaken::{
     displace, fork_path, record_contacts, record_fork, record_successor, recorded_contacts, recorded_fork,
     recorded_successor, successor_path,
 };
-pub use super::data_dir::set_aside::open_removed;
+pub use place::Place;
+pub use remade::{NewData, Remake, claim_empty, is_empty};
+use serde::{Deserialize, Serialize};
+pub use set_aside::{Tombstone, kept_aside, open_removed, set_aside};
+
 use super::descriptors::wait_for;
 use super::files::OsFiles;
 use super::state::{Database, SledStore};

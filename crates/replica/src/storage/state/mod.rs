@@ -42,20 +42,19 @@ mod values;
 use std::sync::Arc;
 
 pub(super) use database::Database;
+pub use garbage::{Garbage, StateBytes, Survey};
 pub(super) use generation::{list as generations, path as generation_path};
+pub use rules::StateRules;
+pub use scratch::Scratch;
 use serde::{Deserialize, Serialize};
-
-pub use super::state::garbage::{Garbage, StateBytes, Survey};
-pub use super::state::rules::StateRules;
-pub use super::state::scratch::Scratch;
-pub use super::state::sled_state::repair::{SledPart, scrub_sled, with_sled};
-pub use super::state::sled_state::{SledStagingArea, SledStore};
-pub use super::state::store::{CheckpointStore, LiveState, StagingArea, is_covered};
-pub use super::state::value_files::{
+pub use sled_state::repair::{SledPart, scrub_sled, with_sled};
+pub use sled_state::{SledStagingArea, SledStore};
+pub use store::{CheckpointStore, LiveState, StagingArea, is_covered};
+pub use value_files::{
     Collection, CollectionGoal, CollectionPiece, CollectionPlan, FileCheck, Located, RecordedFile,
     SurveyedFiles, ValueFiles, ValueReader,
 };
-pub use super::state::values::{BlockItem, RowStub};
+pub use values::{BlockItem, RowStub};
 
 /// How much the state's disk needs the space that a collection frees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -61,7 +61,7 @@ pub(super) use inspect::{inspect_with, read_entries};
 use kuberaft_raft::{AppendEntries, Entry, HardState, IndexedConfigurations};
 use kuberaft_types::{ClusterId, LogIndex, LogPosition, LogTime, NodeId};
 pub use rules::Rules;
-pub use scrub::{DamagedSegment, Pacer, Scrub};
+pub use scrub::Pacer;
 pub use segment::Preparation;
 
 use self::format::ALIGNMENT;

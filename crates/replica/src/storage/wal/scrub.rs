@@ -5,7 +5,7 @@
 
 use std::io;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use kuberaft_types::LogIndex;
 
@@ -16,22 +16,6 @@ use crate::storage::{Damage, StorageError};
 
 /// Read at once, in bytes; a larger record is read as a whole.
 const PIECE_BYTES: usize = 256 << 10;
-
-/// Reads a log's closed segments. Independent of the thread that owns the log.
-pub struct Scrub<F> {
-    files: F,
-    directory: PathBuf,
-    owner: Owner,
-}
-
-/// Damage in a closed segment.
-#[derive(Debug)]
-pub struct DamagedSegment {
-    /// What was found.
-    pub damage: Damage,
-    /// The segment's last entry: a node whose state covers it does not need the segment.
-    pub through: LogIndex,
-}
 
 /// Called with the bytes of each piece that was read; decides whether and when to continue.
 pub type Pacer<'a> = &'a mut dyn FnMut(usize) -> ControlFlow<()>;
@@ -51,12 +35,6 @@ struct Chain {
 }
 
 impl<F: Files> Wal<F> {
-    /// What reads its closed segments again.
-    #[must_use]
-    pub fn scrub(&self) -> Scrub<F> {
-        Scrub { files: self.files.clone(), directory: self.directory.clone(), owner: self.owner }
-    }
-
     /// Returns a check for each segment of a log, the oldest first.
     pub fn segment_checks(&self) -> Vec<SegmentCheck<F>> {
         let check = |(at, segment): (usize, &segment::Segment<F::File>)| {
@@ -64,7 +42,9 @@ impl<F: Files> Wal<F> {
             let (record, crc) = next.map_or((self.next_record, self.previous), |next| next.follows);
             let through = next.map(|next| next.before.index);
             SegmentCheck {
-                scrub: self.scrub(),
+                files: self.files.clone(),
+                path: self.directory.join(segment::name(segment.sequence)),
+                owner: self.owner,
                 bytes: segment.bytes,
                 end: Chain { record, crc },
                 open_bytes: next.is_none().then_some(self.end),
@@ -76,64 +56,10 @@ impl<F: Files> Wal<F> {
     }
 }
 
-impl<F: Files> Scrub<F> {
-    /// Reads all closed segments once, the oldest first; says which are damaged, or `None` if `pace` ended it.
-    ///
-    /// # Errors
-    /// [`StorageError::Disk`]: the directory or a segment could not be opened. That says nothing of the log.
-    pub fn pass(&self, pace: Pacer<'_>) -> Result<Option<Vec<DamagedSegment>>, StorageError> {
-        let names = self.files.list(&self.directory).map_err(StorageError::disk("list", &self.directory))?;
-        let mut damaged = Vec::new();
-        for pair in segment::sequences(&names).windows(2) {
-            let (path, next) = (self.path(pair[0]), self.path(pair[1]));
-            let (Some(file), Some(next_file)) = (self.open(&path)?, self.open(&next)?) else { continue };
-            // One that is damaged is found as a segment of its own; the newest was read as the log was opened.
-            let Ok(Some((next, _))) = header(&next_file) else { continue };
-            let expected = Chain { record: next.record, crc: next.previous };
-            let checked = self.check(&path, &file, (expected, None), pace).map_err(|stop| match stop {
-                ScrubStop::Stopped => None,
-                ScrubStop::Damaged(damage) => Some(damage),
-                ScrubStop::Unreadable(error) => Some(Damage {
-                    path: path.clone(),
-                    offset: Some(0),
-                    index: None,
-                    what: format!("it cannot be read: {error}"),
-                }),
-            });
-            match checked {
-                Ok(()) => {}
-                Err(None) => return Ok(None),
-                // A segment shrinks after its removal.
-                Err(Some(_)) if self.open(&path)?.is_none() => {}
-                Err(Some(damage)) => {
-                    damaged.push(DamagedSegment { damage, through: next.before.index });
-                }
-            }
-        }
-        Ok(Some(damaged))
-    }
-
-    fn path(&self, sequence: u64) -> PathBuf {
-        self.directory.join(segment::name(sequence))
-    }
-
-    /// `None` if it is gone.
-    fn open(&self, path: &Path) -> Result<Option<F::File>, StorageError> {
-        match self.files.open_read_only(path) {
-            Ok(file) => Ok(Some(file)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(StorageError::disk("open", path)(error)),
-        }
-    }
-
+impl<F: Files> SegmentCheck<F> {
     /// Checks all of a segment's records, and that the next segment continues behind the last one.
-    fn check(
-        &self,
-        path: &Path,
-        file: &F::File,
-        (expected, open_bytes): (Chain, Option<u64>),
-        pace: Pacer<'_>,
-    ) -> Result<(), ScrubStop> {
+    fn read_records(&self, file: &F::File, pace: Pacer<'_>) -> Result<(), ScrubStop> {
+        let (path, expected, open_bytes) = (&self.path, self.end, self.open_bytes);
         let damaged = |offset: u64, what: String| {
             ScrubStop::Damaged(Damage { path: path.to_owned(), offset: Some(offset), index: None, what })
         };
@@ -192,7 +118,9 @@ fn header<H: File>(file: &H) -> io::Result<Option<(SegmentHeader, u32)>> {
 
 /// One segment, and what its file must hold. The segment may have been compacted by the time of the check.
 pub struct SegmentCheck<F> {
-    scrub: Scrub<F>,
+    files: F,
+    path: PathBuf,
+    owner: Owner,
     bytes: u64,
     end: Chain,
     /// How much is written of it, if it is open.
@@ -209,15 +137,15 @@ impl<F: Files> SegmentCheck<F> {
     /// # Errors
     /// [`StorageError::Damaged`], [`StorageError::Disk`].
     pub fn run(&self, pace: Option<Pacer<'_>>) -> Result<(), StorageError> {
-        let path = self.scrub.path(self.sequence);
-        let file = self.scrub.files.open_read_only(&path).map_err(StorageError::of_read(&path))?;
-        if file.size_bytes().map_err(StorageError::of_read(&path))? < self.bytes {
-            return Err(StorageError::damaged(&path, "the file is too short"));
+        let path = &self.path;
+        let file = self.files.open_read_only(path).map_err(StorageError::of_read(path))?;
+        if file.size_bytes().map_err(StorageError::of_read(path))? < self.bytes {
+            return Err(StorageError::damaged(path, "the file is too short"));
         }
-        match pace.map(|pace| self.scrub.check(&path, &file, (self.end, self.open_bytes), pace)) {
+        match pace.map(|pace| self.read_records(&file, pace)) {
             None | Some(Ok(()) | Err(ScrubStop::Stopped)) => Ok(()),
             Some(Err(ScrubStop::Damaged(damage))) => Err(StorageError::Damaged(damage)),
-            Some(Err(ScrubStop::Unreadable(error))) => Err(StorageError::of_read(&path)(error)),
+            Some(Err(ScrubStop::Unreadable(error))) => Err(StorageError::of_read(path)(error)),
         }
     }
 }

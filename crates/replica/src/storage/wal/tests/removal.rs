@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::fs;
-use std::ops::ControlFlow;
 
 use tempfile::TempDir;
 
@@ -45,15 +44,4 @@ fn a_hard_link_to_a_removed_segment_keeps_its_content() {
     fs::hard_link(&path, &link).unwrap();
     wal.compact(LAST).unwrap();
     assert!(!path.exists() && fs::read(link).unwrap() == content);
-}
-
-#[test]
-fn a_segment_that_shrinks_during_a_scrub_is_not_damaged() {
-    let (_root, mut wal, path) = log_with_large_segment();
-    let damaged = wal.scrub().pass(&mut |_| {
-        wal.compact(LAST).unwrap();
-        ControlFlow::Continue(())
-    });
-    assert!(!path.exists());
-    assert!(damaged.unwrap().unwrap().is_empty());
 }

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::*;
+use crate::storage::wal::scrub::SegmentCheck;
 
 /// A log of several segments, the largest record above what is read at once.
 fn long() -> (MemoryFiles, Wal<MemoryFiles>) {
@@ -16,24 +17,25 @@ fn long() -> (MemoryFiles, Wal<MemoryFiles>) {
     (files, wal)
 }
 
-fn pass(wal: &Wal<MemoryFiles>) -> Vec<DamagedSegment> {
-    wal.scrub().pass(&mut |_| ControlFlow::Continue(())).unwrap().unwrap()
+/// Returns the last entry and the damage of each damaged segment.
+fn pass(wal: &Wal<MemoryFiles>) -> Vec<(Option<LogIndex>, String)> {
+    let damage = |check: &SegmentCheck<_>| {
+        let error = check.run(Some(&mut |_| ControlFlow::Continue(()))).err()?;
+        Some((check.through, error.to_string()))
+    };
+    wal.segment_checks().iter().filter_map(damage).collect()
 }
 
 #[test]
-fn a_sound_log_is_read_but_for_its_newest_segment() {
-    let (_, mut wal) = long();
+fn a_sound_log_is_read_whole() {
+    let (_, wal) = long();
     let mut read = 0;
-    let found = wal.scrub().pass(&mut |bytes| {
+    let mut count = |bytes| {
         read += bytes as u64;
         ControlFlow::Continue(())
-    });
-    assert!(found.unwrap().unwrap().is_empty());
-    let active = wal.active().bytes;
-    assert!(read >= wal.size_bytes() - active - 4096 * wal.segments.len() as u64, "{read} bytes");
-    // A segment that is removed meanwhile is none that is damaged.
-    wal.compact(LogIndex(6)).unwrap();
-    assert!(pass(&wal).is_empty());
+    };
+    wal.segment_checks().iter().for_each(|check| check.run(Some(&mut count)).unwrap());
+    assert!(read >= 700_000 + 8 * 9000, "{read} bytes");
 }
 
 #[test]
@@ -49,9 +51,9 @@ fn a_flipped_bit_in_a_closed_segment_is_found_while_the_log_runs() {
             files.change(&name, |content| content[offset] ^= 4);
             let damaged = pass(&wal);
             // What pads a record to the next multiple of eight belongs to none.
-            if let [segment] = &damaged[..] {
-                assert!(segment.damage.path.ends_with(&name), "{segment:?}");
-                assert_eq!(segment.through, wal.segments[at + 1].before.index);
+            if let [(through, damage)] = &damaged[..] {
+                assert!(damage.contains(&name), "{damage}");
+                assert_eq!(*through, Some(wal.segments[at + 1].before.index));
                 found += 1;
             }
             files.change(&name, |content| content[offset] ^= 4);
@@ -66,17 +68,18 @@ fn records_that_are_gone_are_found() {
     let (files, wal) = long();
     let name = segment::name(wal.segments[1].sequence);
     files.change(&name, |content| content[4096..].fill(0));
-    let [segment] = &pass(&wal)[..] else { panic!("not found") };
-    assert!(segment.damage.what.contains("records are missing"), "{segment:?}");
+    let [(_, damage)] = &pass(&wal)[..] else { panic!("not found") };
+    assert!(damage.contains("records are missing"), "{damage}");
 }
 
 #[test]
 fn a_pass_ends_when_told() {
     let (_, wal) = long();
     let mut pieces = 0;
-    let ended = wal.scrub().pass(&mut |_| {
+    let mut stop = |_| {
         pieces += 1;
-        if pieces == 2 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    assert!(ended.unwrap().is_none() && pieces == 2);
+        ControlFlow::Break(())
+    };
+    wal.segment_checks().iter().for_each(|check| check.run(Some(&mut stop)).unwrap());
+    assert_eq!(pieces, wal.segments.len());
 }
