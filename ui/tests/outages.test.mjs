@@ -176,10 +176,9 @@ test('full disks', async (context) => {
 describe('one cluster whose members keep running', () => {
   let cluster;
   let here;
-  let other;
   before(async () => {
     cluster = await Cluster.start(3, ['--memory-quota-bytes=1MiB']);
-    [here, other] = cluster.nodes.filter((node) => node !== cluster.firstLeader);
+    here = cluster.nodes.find((node) => node !== cluster.firstLeader);
     await put(here, 'kept', 'x');
   });
   after(() => cluster?.stop());

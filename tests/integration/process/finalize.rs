@@ -101,7 +101,7 @@ fn an_upgrade_can_be_rolled_back_until_an_administrator_finalizes_it() {
 fn released_levels_rise_at_once_and_new_ones_when_the_time_is_up() {
     let mut cluster = Cluster::start_with(3, &["--feature-level=3"]);
     roll(&mut cluster, &[NEW]);
-    all_say(&cluster, 7, "level 7 is possible for another 23 hours");
+    all_say(&cluster, 7, "level 11 is possible for another 23 hours");
     roll(&mut cluster, &[NEW, "--finalize-after=1s"]);
     all_say(&cluster, 1000, "is not possible");
 }

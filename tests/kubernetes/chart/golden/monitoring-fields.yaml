@@ -73,12 +73,11 @@ added:
             runbook_url: https://github.com/kuberaft/kuberaft/blob/main/docs/repair/sick.md#the-leader-changes-often
             summary: The leader of {{ $labels.namespace }}/{{ $labels.release }} changed {{ $value | printf "%.0f" }} times
               in 15 minutes
-          expr: "(sum by (cluster, namespace, release) (\n  max by (cluster, namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
+          expr: "sum by (cluster, namespace, release) (\n  max by (cluster, namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
             default\", service=\"kv-kuberaft-peers\"})\n    - (max by (cluster, namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace=\"\
             default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min by (cluster, namespace, release, cause)\
-            \ (min_over_time(kuberaft_cluster_elections_total{namespace=\"default\", service=\"kv-kuberaft-peers\"}[15m]))))\n\
-            \  or max by (cluster, namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"default\"\
-            , service=\"kv-kuberaft-peers\"}[15m]))\n) > 4 # leaderChanges\n"
+            \ (min_over_time(kuberaft_cluster_elections_total{namespace=\"default\", service=\"kv-kuberaft-peers\"}[15m])))\n\
+            ) > 4 # leaderChanges\n"
           for: 5m
           labels:
             namespace: default
@@ -239,8 +238,7 @@ added:
             summary: The disk of {{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanize1024 }}B left
           expr: "min by (cluster, namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\"\
             , service=\"kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
-            }, 0)\n  or kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024\
-            \ * 512 # diskFreeMiB\n"
+            }, 0))\n  < 1024 * 1024 * 512 # diskFreeMiB\n"
           for: 5m
           labels:
             namespace: default

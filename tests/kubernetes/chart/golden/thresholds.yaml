@@ -5,16 +5,14 @@ changed:
       is: 1.5Gi
   PrometheusRule *:
     spec.groups[kuberaft].rules[4].expr:
-      was: "(sum by (cluster, namespace, release) (\n  max by (cluster, namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
+      was: "sum by (cluster, namespace, release) (\n  max by (cluster, namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"})\n    - (max by (cluster, namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min by (cluster, namespace, release, cause) (min_over_time(kuberaft_cluster_elections_total{namespace=\"\
-        default\", service=\"kv-kuberaft-peers\"}[15m]))))\n  or max by (cluster, namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"\
-        default\", service=\"kv-kuberaft-peers\"}[15m]))\n) > 4 # leaderChanges\n"
-      is: "(sum by (cluster, namespace, release) (\n  max by (cluster, namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
+        default\", service=\"kv-kuberaft-peers\"}[15m])))\n) > 4 # leaderChanges\n"
+      is: "sum by (cluster, namespace, release) (\n  max by (cluster, namespace, release, cause) (kuberaft_cluster_elections_total{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"})\n    - (max by (cluster, namespace, release, cause) (max_over_time(kuberaft_cluster_elections_total{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}[5m] offset 15m))\n      or min by (cluster, namespace, release, cause) (min_over_time(kuberaft_cluster_elections_total{namespace=\"\
-        default\", service=\"kv-kuberaft-peers\"}[15m]))))\n  or max by (cluster, namespace, release) (increase(kuberaft_raft_leader_changes_total{namespace=\"\
-        default\", service=\"kv-kuberaft-peers\"}[15m]))\n) > 9 # leaderChanges\n"
+        default\", service=\"kv-kuberaft-peers\"}[15m])))\n) > 9 # leaderChanges\n"
     spec.groups[kuberaft].rules[6].expr:
       was: "histogram_quantile(0.99, sum by (cluster, namespace, release, pod, le) (\n  rate(kuberaft_storage_flush_duration_seconds_bucket{namespace=\"\
         default\", service=\"kv-kuberaft-peers\"}[5m]))) > 0.1 # flushSeconds\n"
@@ -32,13 +30,11 @@ changed:
         default\", service=\"kv-kuberaft-peers\"}[5m]))) > 0 # failuresPerSecond\n"
     spec.groups[kuberaft].rules[15].expr:
       was: "min by (cluster, namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"\
-        kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n\
-        \  or kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024 * 512 #\
-        \ diskFreeMiB\n"
+        kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0))\n\
+        \  < 1024 * 1024 * 512 # diskFreeMiB\n"
       is: "min by (cluster, namespace, release, pod) (\n  clamp_min(kuberaft_storage_free_bytes{namespace=\"default\", service=\"\
-        kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0)\n\
-        \  or kuberaft_storage_free_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"})\n  < 1024 * 1024 * 2048 #\
-        \ diskFreeMiB\n"
+        kv-kuberaft-peers\"}\n    - kuberaft_storage_held_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"}, 0))\n\
+        \  < 1024 * 1024 * 2048 # diskFreeMiB\n"
     spec.groups[kuberaft].rules[16].expr:
       was: "max by (cluster, namespace, release, pod) (process_resident_memory_bytes{namespace=\"default\", service=\"kv-kuberaft-peers\"\
         })\n  / 1073741824 # memoryLimitBytes\n  > 0.85 # memoryRatio\n"
