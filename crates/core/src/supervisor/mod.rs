@@ -87,6 +87,7 @@ pub use self::workload::{
     Course, ExitWait, GracePeriod, MemberProcess, PodFacts, PodFate, ReleaseStep, ReleaseView, RepairStep,
     Restarts, RolloutRepair, Staging, Steering, ZoneSpread, choose_successor, surplus_pods,
 };
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use self::workload::{MemberRoll, Rollout, next_scaling_step};
 use crate::bulletin::{BoardInput, BulletinBoard, Notes};
 use crate::health::{HealthMonitor, MonitorInput, RepairRecord, Stage, StageSample};

@@ -1,5 +1,5 @@
 //! The rules of the state on disk. As in `raft/rules/sound.rs`, each is a small function that decides.
-#![expect(clippy::unused_self, reason = "the rules that a store carries may be other ones")]
+#![allow(clippy::unused_self, reason = "the rules that a store carries may be other ones")]
 
 use kuberaft_core::kv::Row;
 use kuberaft_plant::Planted;
