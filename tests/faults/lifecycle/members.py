@@ -121,8 +121,11 @@ def join(cluster: Cluster, node: Node, random: Random) -> None:
 
     def shown_id() -> str | None:
         """Returns the ID in the `member add` that a waiting node shows, or that of a node that needed none."""
-        shown = re.search(rb"member add \S+ --id ([0-9a-f]{16})", node.get("/readyz").body)
-        status = node.status()
+        reasons, status = node.get("/readyz").body, node.status()
+        # docs/security.md: a cluster of one with authentication does not hear the request, and refers to the status.
+        if b"`kuberaft member add` with the node ID in the new node's status" in reasons:
+            return status.get("node_id")
+        shown = re.search(rb"member add \S+ --id ([0-9a-f]{16})", reasons)
         return shown[1].decode() if shown else status.get("cluster_id") and status["node_id"]
 
     if cluster.mode is Mode.SERVE:

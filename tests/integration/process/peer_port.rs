@@ -1,15 +1,13 @@
 //! Who gets as far as HTTP/2 at the peer port of a running node.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
 use kuberaft_client::tls::{Connector, ConnectorSettings, IdentitySettings};
 use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::harness::{Cluster, Folder, Node, PATIENCE, Port, until};
+use crate::harness::{Cluster, Folder, Node, Port, until};
 
 /// The start of an HTTP/2 connection, to which a server responds with its settings (RFC 9113, 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -122,18 +120,16 @@ fn a_member_that_only_the_others_know_passes() {
 }
 
 #[test]
-fn authentication_closes_the_plain_peer_port_of_a_cluster_of_one() {
-    let is_open = |node: &Node| {
-        let mut stream = TcpStream::connect(node.peer.address()).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.write_all(PREFACE).and_then(|()| stream.read_exact(&mut [0])).is_ok()
-    };
-    let cluster = Cluster::start(1);
-    let node = &cluster.nodes[0];
-    assert!(is_open(node));
+fn with_authentication_a_cluster_of_one_refuses_calls_at_its_plain_peer_port() {
+    let mut cluster = Cluster::start(1);
     cluster.insist(&["user", "add", "root", "--no-password"], &["exists"]);
     cluster.insist(&["user", "grant", "root", "root"], &[]);
     cluster.insist(&["auth", "enable"], &[]);
-    assert!(!is_open(node));
-    until("the log names the way out", || node.log().contains("--peer-secret-file").then_some(()));
+    let late = cluster.prepare_later(&[0], &["--join=auto"]);
+    let late = &mut cluster.nodes[late];
+    late.start();
+    until("the log names the way out", || {
+        late.log().contains("no other member and no peer TLS. To add a member").then_some(())
+    });
+    assert_eq!(late.status().unwrap().cluster_id, None);
 }

@@ -167,3 +167,14 @@ fn a_member_does_not_give_way_to_a_cluster_that_only_occupies_its_addresses() {
     cluster.ready();
     check_color(&cluster.nodes[0], "old");
 }
+
+#[test]
+fn old_members_stop_for_a_successor_with_authentication_that_lists_only_itself() {
+    let mut cluster = written();
+    super::access::declare_tenants(&cluster);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let survivor = &mut cluster.nodes[0];
+    survivor.flags.retain(|flag| !flag.starts_with("--raft_cluster"));
+    recover(survivor);
+    check_stop(&mut cluster.nodes[1..]);
+}

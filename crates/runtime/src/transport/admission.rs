@@ -17,6 +17,7 @@ use kuberaft_platform::tls::{Acceptor, CallerCertificate, member_hosts};
 use tokio::net::lookup_host;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+use tonic::Status;
 
 use super::dial::socket_name;
 use super::question::Question;
@@ -68,11 +69,33 @@ pub(super) enum Stranger {
     OtherUser,
     #[error("its process has closed it already")]
     Closed,
-    #[error(
-        "authentication is enabled, and this node has no other member and no peer TLS. To add a member, give \
-         both a --peer-secret-file, or list it in this node's --initial-cluster"
-    )]
-    NobodyExpected,
+}
+
+/// What an admitted caller may do.
+///
+/// A cluster of one with authentication and without peer TLS expects no member, so not even a proxy that runs as its user gets at
+/// its data. It must still respond to `Hello`: that is how the members of a cluster that it has succeeded learn to stop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum CallerRights {
+    #[default]
+    All,
+    /// Only `Hello`, whose testimony may show that this node's cluster has gone on without it.
+    Testify,
+    /// Only `Hello`. Nothing is known of the caller, so its testimony must not stop this node.
+    Ask,
+}
+
+impl CallerRights {
+    /// Checks a call by its path.
+    pub(super) fn check(self, path: &str) -> Result<(), Status> {
+        if self == Self::All || path == "/kuberaft.raft.v1.Peer/Hello" {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(
+            "authentication is enabled, and this node has no other member and no peer TLS. To add a member, give both a \
+             --peer-secret-file, or first run `kuberaft member add` with the node ID in the new node's status",
+        ))
+    }
 }
 
 impl PeerService {
@@ -82,24 +105,22 @@ impl PeerService {
         wire: &Wire,
         from: SocketAddr,
         bound: Option<SocketAddr>,
-    ) -> Result<(), Stranger> {
+    ) -> Result<CallerRights, Stranger> {
         let tls = self.0.neighbours.settings.tls.as_ref();
         if let Some(certificate) = tls.and_then(|tls| CallerCertificate::to_check(tls, wire)) {
-            return self.check_certificate(&certificate, from.ip()).await;
+            return self.check_certificate(&certificate, from.ip()).await.map(|()| CallerRights::All);
         }
         let settings = &self.0.neighbours.settings.admission;
         // A Unix socket is guarded by its file's permissions.
         let (Some(user_id), Some(bound), false) = (settings.user_id, bound, wire.is_certified()) else {
-            return Ok(());
+            return Ok(CallerRights::All);
         };
         let has_authentication = settings.has_authentication.as_ref().is_some_and(|is_on| is_on());
-        // A cluster of one needs no peer port, so not even a proxy that runs as this user gets through.
-        if has_authentication && !settings.admits_anyone && self.known_members().await.len() == 1 {
-            return Err(Stranger::NobodyExpected);
-        }
+        let expects_nobody =
+            has_authentication && !settings.admits_anyone && self.known_members().await.len() == 1;
         if !bound.ip().to_canonical().is_loopback() {
             // Only `kuberaft etcd` comes here. As in etcd, nothing tells a member on another host from a stranger.
-            return Ok(());
+            return Ok(if expects_nobody { CallerRights::Ask } else { CallerRights::All });
         }
         // The user is checked with or without authentication: a starting member learns only from its peers whether it is
         // enabled, and a connection outlasts `auth enable`.
@@ -113,7 +134,8 @@ impl PeerService {
                 _ => Err(Stranger::OtherUser),
             }
         });
-        verdict.await.unwrap_or(Err(Stranger::OtherUser))
+        verdict.await.unwrap_or(Err(Stranger::OtherUser))?;
+        Ok(if expects_nobody { CallerRights::Testify } else { CallerRights::All })
     }
 
     async fn check_certificate(&self, certificate: &CallerCertificate, from: IpAddr) -> Result<(), Stranger> {

@@ -23,7 +23,7 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
-use super::admission::Stranger;
+use super::admission::{CallerRights, Stranger};
 use super::arrivals::Arrivals;
 use super::service::PeerService;
 use crate::listener::PortListener;
@@ -44,6 +44,7 @@ pub(super) struct PeerConnection {
     pub(super) from: Option<SocketAddr>,
     /// Verified in the handshake.
     pub(super) certificate: Option<PeerCertificate>,
+    pub(super) rights: CallerRights,
     pub(super) arrivals: Arc<Arrivals>,
     proven: Arc<AtomicBool>,
 }
@@ -248,7 +249,7 @@ async fn open(
     from: SocketAddr,
     bound: Option<SocketAddr>,
     service: PeerService,
-) -> Option<Wire> {
+) -> Option<(Wire, CallerRights)> {
     // Messages are small; waiting for more of them would only delay them.
     let _ = tcp.set_nodelay(true);
     let acceptor = service.0.neighbours.settings.tls.as_ref().map(PeerTls::acceptor);
@@ -256,7 +257,10 @@ async fn open(
         None => Wire::Plain(tcp),
         Some(acceptor) => acceptor.accept(tcp, from).await?,
     };
-    let Err(stranger) = service.check_caller(&wire, from, bound).await else { return Some(wire) };
+    let stranger = match service.check_caller(&wire, from, bound).await {
+        Ok(rights) => return Some((wire, rights)),
+        Err(stranger) => stranger,
+    };
     // A member that stops or gives up an attempt does that too, so it is no sign of a stranger.
     if matches!(stranger, Stranger::Closed) {
         return None;
@@ -273,7 +277,7 @@ async fn open(
 
 /// From a TCP connection to one that is ready for HTTP/2.
 async fn prepare(
-    opening: impl Future<Output = Option<Wire>>,
+    opening: impl Future<Output = Option<(Wire, CallerRights)>>,
     (mut connection, slot): (PeerConnection, ConnectionSlot),
     mut evicted: oneshot::Receiver<()>,
     ready: mpsc::Sender<Guarded>,
@@ -284,12 +288,13 @@ async fn prepare(
         _ = &mut evicted => None,
         () = slot.must_close() => None,
     };
-    let Some(wire) = opened else { return };
+    let Some((wire, rights)) = opened else { return };
     if matches!(wire, Wire::Tls(_)) {
         // Only holders of a member's certificate come so far.
         connection.prove();
     }
     connection.certificate = wire.certificate();
+    connection.rights = rights;
     let limit = Limit { evicted: Some(evicted), deadline: Box::pin(sleep(UNPROVEN_TIME)) };
     let (moved, must_close) = (Arc::new(LastArrival::new()), Box::pin(slot.must_close()));
     slot.watch(Arc::clone(&moved) as Arc<dyn Idle>);

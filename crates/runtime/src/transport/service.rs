@@ -13,8 +13,10 @@ use kuberaft_raft::{Configuration, MEMBERS_MAX, Message};
 use kuberaft_replica::parts::snapshot::Receive;
 use kuberaft_types::{ClusterId, FeatureLevel, Instant, Name, NodeId};
 use tokio::sync::{Mutex, Semaphore, watch};
+use tonic::codegen::http;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::admission::CallerRights;
 use super::arrivals::Arrivals;
 use super::bootstrap::BootstrapStore;
 use super::convert::GRPC_BYTES_MAX;
@@ -339,6 +341,7 @@ impl peer_server::Peer for PeerService {
         let mut bootstrap = self.0.bootstrap.lock().await;
         let cluster_id = bootstrap.standing().cluster_id();
         if let Some(introduction) = &request.sender
+            && connection.rights == CallerRights::All
             && cluster_id.is_some_and(|id| id.0 == asker.cluster_id)
             && (is_certified
                 || self.known_name(from, bootstrap.standing()).as_ref() == Some(&introduction.name))
@@ -359,7 +362,7 @@ impl peer_server::Peer for PeerService {
                 self.0.directory.with_own_urls(dial::introduction(&self.0.local, self.understood())),
             ),
             cluster_feature_level: administrator.map_or(0, |known| known.feature_level().0),
-            testimony: self.0.witness.exchange(&request.testimony),
+            testimony: self.0.witness.exchange(&request.testimony, connection.rights),
             ..proto::HelloResponse::of(HelloAnswer { knows_about, removed_asker, ..answer }, from)
         }))
     }
@@ -577,6 +580,15 @@ async fn run_port(listener: PortListener, service: PeerService) -> Result<(), to
     let peer = peer_server::PeerServer::new(service.clone())
         .max_decoding_message_size(GRPC_BYTES_MAX)
         .max_encoding_message_size(GRPC_BYTES_MAX);
+    // Before the routing, so that a call that is added later is refused too.
+    let peer = tower::service_fn(move |request: http::Request<tonic::body::Body>| {
+        let rights =
+            request.extensions().get::<PeerConnection>().map_or_default(|connection| connection.rights);
+        match rights.check(request.uri().path()) {
+            Ok(()) => tower::Service::call(&mut peer.clone(), request),
+            Err(refusal) => Box::pin(std::future::ready(Ok(refusal.into_http()))),
+        }
+    });
     let incoming = incoming(listener, service.clone());
     let stopped = async || {
         // The sender lives as long as the service, which this function holds.

@@ -9,6 +9,7 @@ use kuberaft_types::{ClusterId, NodeId};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::broadcast;
 
+use super::admission::CallerRights;
 use super::dial::{self, Resolver};
 use super::proto;
 use super::service::{MessageSink, PeerService};
@@ -62,7 +63,7 @@ impl WitnessState {
     }
 
     /// Takes the testimony in a question, and returns the one for the response. A question without one gets none.
-    pub(super) fn exchange(&self, theirs: &[u8]) -> bytes::Bytes {
+    pub(super) fn exchange(&self, theirs: &[u8], rights: CallerRights) -> bytes::Bytes {
         let Some(caller) = Testimony::decode(theirs) else { return bytes::Bytes::new() };
         let Some(mut own) = self.own() else {
             // This is how a node without data learns of the cluster that misses it.
@@ -72,8 +73,10 @@ impl WitnessState {
         if let Some(promised) = self.promised.lock().get(&caller.node_id) {
             own.promised = *promised.lock();
         }
-        // Nobody listens before the replica runs.
-        let _ = self.calls.send(caller);
+        if rights != CallerRights::Ask {
+            // Nobody listens before the replica runs.
+            let _ = self.calls.send(caller);
+        }
         own.encode().into()
     }
 }
