@@ -13,9 +13,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::access::check_tenants;
-use super::archive::{archived, archiver};
+use super::archive::archiver;
 use super::released::converge;
-use crate::harness::{Cluster, Node, fail, is_quick, succeed};
+use crate::harness::{Cluster, Node, fail, is_quick, run, succeed, until};
 
 /// Add a folder here after recording it.
 const RECORDED: [&str; 14] = [
@@ -266,12 +266,18 @@ fn an_archive_of_format_1_is_continued() {
     let mut cluster = fixture.cluster();
     let directory = cluster.directory.path().to_owned();
     fixture.unpack("archive", &directory.join("archive"));
-    let base = archived(&cluster, 0, &[]);
     cluster.start_all();
-    let _archiver = archiver(&cluster, &[ROOT]);
+    let mut archiver = archiver(&cluster, &[ROOT]);
     ask(&cluster.nodes[0], &["put", "upgraded", "yes"]);
     let revision = cluster.nodes[0].status().unwrap().revision.0;
-    assert_eq!(archived(&cluster, revision, &[]), base, "no new base hides a gap");
+    let new_base = until("a new base is taken, and the log continues the recorded one", || {
+        let listed = run(&directory, &["snapshot", "list", "archive"]);
+        let [new, recorded]: [Value; 2] = serde_json::from_slice(&listed.stdout).ok()?;
+        (recorded["restorable_to"]["revision"] == revision).then_some(new)
+    });
+    archiver.kill();
+    // It could hide a gap between the two formats.
+    fs::remove_file(directory.join(new_base["file"].as_str().unwrap())).unwrap();
 
     let export = |revision: u64| {
         succeed(&directory, &["export", "--from=archive", &format!("--to-revision={revision}")])
