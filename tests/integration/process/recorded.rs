@@ -17,7 +17,7 @@ use super::archive::archiver;
 use super::released::converge;
 use crate::harness::{Cluster, Node, fail, is_quick, run, succeed, until};
 
-/// Add a folder here after recording it.
+/// Add a folder at the end after recording it.
 const RECORDED: [&str; 14] = [
     "0.1.0/68e99d8-three-nodes",
     "0.1.0/format-7-three-nodes",
@@ -63,8 +63,12 @@ struct Fixture {
     expected: Expected,
 }
 
-fn fixtures() -> [Fixture; RECORDED.len()] {
-    RECORDED.map(|name| {
+/// A quick run omits those that were recorded between two releases, except for the newest.
+fn fixtures() -> impl Iterator<Item = Fixture> {
+    let is_superseded = |name: &&str| {
+        (name.contains("/level-") || name.contains("/format-")) && Some(name) != RECORDED.last()
+    };
+    RECORDED.into_iter().filter(move |name| !(is_quick() && is_superseded(name))).map(|name| {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
         let expected = serde_json::from_slice(&fs::read(folder.join("expected.json")).unwrap()).unwrap();
         Fixture { folder, expected }
@@ -262,7 +266,7 @@ fn check_follower(name: &str) {
 
 #[test]
 fn an_archive_of_format_1_is_continued() {
-    let [fixture, ..] = fixtures();
+    let fixture = fixtures().next().unwrap();
     let mut cluster = fixture.cluster();
     let directory = cluster.directory.path().to_owned();
     fixture.unpack("archive", &directory.join("archive"));

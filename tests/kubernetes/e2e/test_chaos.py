@@ -27,7 +27,6 @@ def chaos(test, faults, hold_s):
     return words
 
 
-@pytest.mark.quick
 def test_chaos_documented(test):
     """The manual's `kuberaft chaos --kube`, with one round of each of its faults."""
     cluster = test.cluster

@@ -63,7 +63,6 @@ def walk_commands():
     return [line for section, lines in blocks("README.md") if section == WALK for line in lines]
 
 
-@pytest.mark.quick
 @pytest.mark.fresh
 def test_readme(test):
     """The README's commands for Kubernetes. The image under test takes the place of `docker build`."""
