@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 use kuberaft_client::client::internal::reporting_silence;
 use kuberaft_client::client::wire::NO_CREDENTIALS;
 use kuberaft_client::client::{ClientError, ClusterClient, WriteOutcome};
+use kuberaft_client::internal::resolver::unfinished_lookups;
 use kuberaft_client::store::{ErrorKind, Store};
 use kuberaft_client::{client, store};
 use kuberaft_server::config::Span;
@@ -170,7 +171,16 @@ fn check_timeout(timeout: Duration) -> Result<(), CliError> {
 /// Runs a command's requests on this thread.
 pub(super) fn block_on<T>(work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| CliError::Failed(format!("cannot start a runtime: {error}")))?.block_on(work)
+    let runtime = runtime.map_err(|error| CliError::Failed(format!("cannot start a runtime: {error}")))?;
+    let result = runtime.block_on(work);
+    if result.is_err() {
+        for lookup in unfinished_lookups() {
+            note!("warning: {lookup}");
+        }
+    }
+    // Dropping it would wait for the lookup of the Kubernetes client, which has its own.
+    runtime.shutdown_background();
+    result
 }
 
 /// The same work, cancelled on SIGINT or SIGTERM, so that what it holds is dropped and cleans up. Also in a container,

@@ -24,8 +24,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use clap::ValueEnum;
 use kuberaft_client::client::{Consistency, Endpoint};
+use kuberaft_client::internal::resolver::connect;
 use kuberaft_client::tls::{Connector, Wire};
-use tokio::net::TcpStream;
 use tokio::runtime;
 use tokio::task::LocalSet;
 
@@ -202,8 +202,7 @@ impl CallError {
 /// Connects, under TLS if the endpoint asks for it.
 async fn dial(endpoint: &Endpoint, tls: Option<&Connector>) -> std::io::Result<Wire> {
     let host = &endpoint.address.host;
-    let tcp = TcpStream::connect((host.as_str(), endpoint.address.port)).await?;
-    tcp.set_nodelay(true)?;
+    let tcp = Box::pin(connect(&endpoint.address.to_string())).await?;
     match tls.filter(|_| endpoint.is_tls) {
         // The state of a handshake would make the future of every call large.
         Some(tls) => Box::pin(tls.connect(host, tcp)).await,

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_client::internal::resolver::resolve;
 use parking_lot::RwLock;
-use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -137,8 +137,8 @@ impl Names {
 
 /// Resolves a name once. A failure changes nothing.
 async fn look(known: &RwLock<AddressCache>, name: &str, address: &str) {
-    if let Ok(mut found) = lookup_host(address).await
-        && let Some(address) = found.next()
+    if let Ok(found) = resolve(address).await
+        && let Some(&address) = found.first()
     {
         known.write().set(name, address, Instant::now());
     }

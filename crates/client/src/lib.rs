@@ -6,6 +6,7 @@
 
 pub mod client;
 mod link;
+mod resolver;
 pub mod store;
 mod text;
 pub mod tls;
@@ -19,4 +20,9 @@ pub use store::Store;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::text::{EncodingError, SMALL_FILE_BYTES_MAX, small_file, small_input, text};
+
+    /// Looks up names and chooses among their addresses.
+    pub mod resolver {
+        pub use crate::resolver::*;
+    }
 }

@@ -189,6 +189,7 @@ impl Translation<'_> {
         }
         self.builder.node.ports.peer_listeners = listening.iter().map(|url| url.0.place.clone()).collect();
         self.builder.node.ports.reuses_ports = self.given.is("socket-reuse-port", "true");
+        self.builder.node.ports.has_dual_wildcard = true;
         let address = listening.iter().find_map(Url::tcp).cloned().unwrap_or_else(|| localhost(2380));
         self.set(Setting::PeerAddr, address, |s, a| s.node.peer_addr = a);
         let mut is_tls = listening.iter().chain(&told).any(|url| url.0.is_tls);

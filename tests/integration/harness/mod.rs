@@ -34,7 +34,7 @@ pub(crate) use folder::Folder;
 pub(crate) use forgetful::Forgetful;
 pub(crate) use impostor::{impersonate, local, peers_context};
 pub(crate) use load::{History, Load, Plan, median, now, read_all};
-pub(crate) use network::Network;
+pub(crate) use network::{Network, UNSHARE};
 pub(crate) use node::{Node, Port, exchange};
 pub(crate) use pods::{Pods, latch, said, stateful_set};
 pub(crate) use program::{Process, fail, program, run, succeed};

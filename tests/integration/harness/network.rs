@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use super::{Process, program, said, skip, until};
 
-const UNSHARE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/harness/unshare");
+pub(crate) const UNSHARE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/harness/unshare");
 
 /// It has only a loopback device, with one more address.
 pub(crate) struct Network {

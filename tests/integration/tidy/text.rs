@@ -149,6 +149,10 @@ const RULES: &[Rule] = &[
             // Scratch memory of the library, on which no result depends.
             "/values/compression.rs",
             "/logging/filter.rs",
+            // A process has one resolver. The simulator connects to nothing.
+            "/client/src/resolver.rs",
+            // Constant tables, which the TLS library wants for the life of the process.
+            "/tls/signatures.rs",
             "/storage/files.rs",
             "/sync_file_range.rs",
         ],

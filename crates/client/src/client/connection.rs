@@ -17,7 +17,6 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_encode};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -26,6 +25,7 @@ use super::wire::{
     Consistency, IDEMPOTENCY_KEY, KV_PREFIX, Problem, StatusReport, WriteOutcome, X_CREATE_REVISION,
     X_REVISION, X_VERSION, quote,
 };
+use crate::resolver::{connect, host_of};
 use crate::tls::{Connector, Wire, is_misunderstanding, refusal};
 use crate::types::{Condition, IdempotencyKey, Revision};
 
@@ -214,9 +214,7 @@ impl Client {
     /// As [`Client::connect`]; a node that cannot be verified is a [`ClientError::Connect`].
     pub async fn connect_with(endpoint: &str, tls: Option<&Connector>) -> Result<Self, ClientError> {
         let failed = |source| ClientError::Connect { endpoint: endpoint.into(), source };
-        let stream = TcpStream::connect(endpoint).await.map_err(failed)?;
-        // A request is one write; waiting for more of it would only delay it.
-        stream.set_nodelay(true).map_err(failed)?;
+        let stream = connect(endpoint).await.map_err(failed)?;
         let wire = match tls {
             Some(tls) => tls.connect(host_of(endpoint), stream).await.map_err(failed)?,
             None => Wire::Plain(stream),
@@ -376,12 +374,6 @@ pub(crate) fn identify(request: &mut ClientRequest, credentials: Option<&Credent
     if let Some(credentials) = credentials {
         request.headers_mut().insert(header::AUTHORIZATION, credentials.header());
     }
-}
-
-/// The host of `host:port`, an IPv6 address without its brackets.
-pub(crate) fn host_of(endpoint: &str) -> &str {
-    let host = endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host);
-    host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host)
 }
 
 /// `GET /v1/kv/{key}`; `timeout` is what the server is asked to keep to, at most its own limit.

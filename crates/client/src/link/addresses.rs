@@ -6,22 +6,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{Instant, timeout};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::locked;
 use super::visit::readiness_request;
-use crate::client::connection::host_of;
 use crate::client::{Client, ClientError};
+use crate::resolver::{connect_any, host_of, resolve};
 use crate::tls::{Connector, Wire};
-
-/// A lookup serves the connection that follows it. Later ones ask again, because members move.
-const FRESH_TIME: Duration = Duration::from_millis(100);
 
 /// The addresses of one `host:port`. They keep their order, however a resolver rotates them, so that attempts reach each in turn.
 #[derive(Debug, Default)]
 pub struct Addresses {
-    known: Mutex<(Vec<SocketAddr>, Option<Instant>)>,
+    known: Mutex<Vec<SocketAddr>>,
     /// The addresses of the larger family. A member with both IPv4 and IPv6 is one member.
     count: AtomicUsize,
     /// For [`Addresses::connect_to_next`].
@@ -37,20 +34,16 @@ impl Addresses {
     /// Returns the first address of this turn, if the name leads to several members.
     pub(super) fn among_several(&self, turn: usize) -> Option<SocketAddr> {
         self.count().filter(|count| *count > 1)?;
-        in_turn(&locked(&self.known).0, turn).next()
+        in_turn(&locked(&self.known), turn).next()
     }
 
     pub(super) async fn look_up(&self, endpoint: &str) -> io::Result<()> {
-        if locked(&self.known).1.is_some_and(|looked_up| looked_up.elapsed() < FRESH_TIME) {
-            return Ok(());
-        }
-        self.take(&lookup_host(endpoint).await?.collect::<Vec<_>>());
+        self.take(&resolve(endpoint).await?);
         Ok(())
     }
 
     fn take(&self, found: &[SocketAddr]) {
-        let (known, looked_up) = &mut *locked(&self.known);
-        *looked_up = Some(Instant::now());
+        let mut known = locked(&self.known);
         known.retain(|address| found.contains(address));
         for address in found {
             if !known.contains(address) {
@@ -64,8 +57,8 @@ impl Addresses {
     /// Connects to the member whose `turn` it is. Takes as long as the operating system lets it.
     pub(super) async fn connect(&self, endpoint: &str, turn: usize) -> io::Result<TcpStream> {
         self.look_up(endpoint).await?;
-        let addresses: Vec<_> = in_turn(&locked(&self.known).0, turn).collect();
-        TcpStream::connect(&*addresses).await
+        let addresses: Vec<_> = in_turn(&locked(&self.known), turn).collect();
+        connect_any(addresses).await
     }
 
     /// Connects to the member after that of the last call, or to a later one if that refuses. Wrap it in a timeout.
@@ -99,7 +92,6 @@ pub async fn connect_to_responsive(
     let addresses = &Addresses::default();
     let connect = move |turn| async move {
         let tcp = addresses.connect(endpoint, turn).await.map_err(failed)?;
-        tcp.set_nodelay(true).map_err(failed)?;
         let wire = match tls {
             Some(tls) => tls.connect(host_of(endpoint), tcp).await.map_err(failed)?,
             None => Wire::Plain(tcp),
@@ -156,6 +148,6 @@ mod tests {
         let addresses = Addresses::default();
         addresses.take(&parsed("[::1] 127.0.0.1"));
         assert_eq!((addresses.count(), addresses.among_several(0)), (Some(1), None));
-        assert_eq!(in_turn(&locked(&addresses.known).0, 5).collect::<Vec<_>>(), parsed("[::1] 127.0.0.1"));
+        assert_eq!(in_turn(&locked(&addresses.known), 5).collect::<Vec<_>>(), parsed("[::1] 127.0.0.1"));
     }
 }

@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::policy::Policy;
 use super::{Addresses, Link, LinkSettings, locked};
-use crate::client::connection::host_of;
 use crate::client::{Client, ClientError, Credentials};
+use crate::resolver::host_of;
 
 /// Anything that carries bytes both ways.
 pub trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -111,8 +111,6 @@ impl LinkSettings {
             return Err(failed(io::Error::other("no trusted CA certificates are configured")));
         }
         let tcp = resolved.connect(address, target.address).await.map_err(failed)?;
-        // A request is one write; waiting for more of it would only delay it.
-        tcp.set_nodelay(true).map_err(failed)?;
         let wire = match self.tls.as_ref().filter(|_| *is_tls) {
             None => return Ok(Some(Box::new(tcp))),
             Some(tls) if is_http2 => tls.with_http2().connect(host_of(address), tcp).await.ok(),

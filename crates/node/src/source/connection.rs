@@ -85,7 +85,6 @@ impl SourceConnection {
         let endpoint = &settings.endpoints[place];
         let dialling = async {
             let tcp = client.addresses[place].connect_to_next(&endpoint.address.to_string()).await?;
-            tcp.set_nodelay(true)?;
             if !endpoint.is_tls {
                 return channel_over(Wire::Plain(tcp), endpoint).await;
             }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
+use kuberaft_client::internal::resolver::host_of as host;
 use kuberaft_client::tls::internal::certificates;
 use kuberaft_client::tls::{PeerCertificate, Wire};
 use tokio::net::TcpStream;
@@ -125,10 +126,4 @@ impl PeerTls {
             Proof::Unnamed
         }
     }
-}
-
-/// The host of `host:port`, an IPv6 address without its brackets.
-fn host(address: &str) -> &str {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host)
 }

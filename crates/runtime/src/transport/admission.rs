@@ -12,19 +12,18 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use kuberaft_client::internal::resolver::resolve_host;
 use kuberaft_client::tls::Wire;
 use kuberaft_platform::tls::{Acceptor, CallerCertificate, member_hosts};
-use tokio::net::lookup_host;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::dial::socket_name;
+use super::dial::certified_address;
 use super::question::Question;
 use super::senders::Neighbours;
 use super::service::PeerService;
 use super::socket_owner::{is_listed, socket_owner};
-use crate::member_urls::UNIX_PREFIX;
 
 /// DNS names of one certificate that are looked up.
 const LOOKUPS_MAX: usize = 8;
@@ -210,9 +209,7 @@ impl PeerService {
         let mut hosts = Vec::new();
         for member in members {
             let addresses = resolver(member);
-            let addresses = addresses
-                .iter()
-                .map(|address| address.strip_prefix(UNIX_PREFIX).map_or(&**address, socket_name));
+            let addresses = addresses.iter().map(|address| certified_address(address));
             hosts.extend(member_hosts(tls, member, addresses));
         }
         hosts
@@ -226,9 +223,9 @@ async fn is_for_address(certificate: &CallerCertificate, address: IpAddr) -> boo
         return true;
     }
     let names = certificate.dns_names().into_iter().filter(|name| !name.starts_with('*')).take(LOOKUPS_MAX);
-    let mut lookups: FuturesUnordered<_> = names.map(|name| lookup_host((name, 0))).collect();
+    let mut lookups: FuturesUnordered<_> = names.map(async |name| resolve_host(&name, 0).await).collect();
     while let Some(found) = lookups.next().await {
-        if found.is_ok_and(|mut found| found.any(|found| found.ip().to_canonical() == address)) {
+        if found.is_ok_and(|found| found.iter().any(|found| found.ip().to_canonical() == address)) {
             return true;
         }
     }

@@ -6,12 +6,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_client::internal::resolver::{
+    FALLBACK_DELAY, LookupError, connect_any, known_addresses, resolve,
+};
 use kuberaft_client::tls::Wire;
 use kuberaft_core::membership::{Local, MemberSilence, SilenceCause};
 use kuberaft_platform::tls::is_about_certificate;
 use kuberaft_types::internal::Backoff;
 use kuberaft_types::{ClusterId, FeatureLevel, NodeId};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
@@ -41,10 +44,8 @@ pub type Resolver = Arc<dyn Fn(&str) -> Vec<String> + Send + Sync>;
 pub(super) enum DialError {
     #[error("no address is known for {0}")]
     NoAddress(String),
-    #[error("cannot resolve {address}: {source}")]
-    Lookup { address: String, source: std::io::Error },
-    #[error("{0} has no IP address")]
-    NoIpAddress(String),
+    #[error("the host of {address} does not resolve ({source})")]
+    Lookup { address: String, source: LookupError },
     #[error("cannot connect to {address}: {}", innermost(source))]
     Connect { address: String, source: tonic::transport::Error },
     #[error("{0} did not respond in time")]
@@ -89,7 +90,10 @@ impl From<&DialError> for Silence {
     fn from(error: &DialError) -> Self {
         match error {
             DialError::Timeout(_) => Self::Lost,
-            DialError::NoAddress(_) | DialError::Lookup { .. } | DialError::NoIpAddress(_) => Self::Nobody,
+            // A name server that fails says nothing about the member.
+            DialError::NoAddress(_) | DialError::Lookup { source: LookupError::NoSuchName(_), .. } => {
+                Self::Nobody
+            }
             DialError::Connect { source, .. } => {
                 match innermost(source).downcast_ref::<io::Error>().map(io::Error::kind) {
                     Some(io::ErrorKind::ConnectionRefused) => Self::Nobody,
@@ -130,7 +134,6 @@ impl DialError {
                 });
                 explained.map_or_else(|| self.to_string(), |why| format!("{address}: {why}"))
             }
-            Self::Lookup { address, source } => format!("the host of {address} does not resolve ({source})"),
             Self::Status(status) if is_of_no_member(status) => {
                 "there is no member at that address: it may be a client port; use the peer port \
                  (--peer-addr)"
@@ -153,7 +156,7 @@ impl DialError {
     pub(super) fn silence(&self) -> MemberSilence {
         let kind = innermost(self).downcast_ref::<io::Error>().map(io::Error::kind);
         let cause = match self {
-            Self::NoAddress(_) | Self::Lookup { .. } | Self::NoIpAddress(_) => Some(SilenceCause::Unresolved),
+            Self::NoAddress(_) | Self::Lookup { .. } => Some(SilenceCause::Unresolved),
             Self::Timeout(_) | Self::Unanswered(_) => Some(SilenceCause::Timeout),
             Self::WrongNode { .. } | Self::WrongCluster { .. } => Some(SilenceCause::Stranger),
             Self::Status(status) if is_of_no_member(status) => Some(SilenceCause::Stranger),
@@ -249,47 +252,29 @@ async fn connect_at(
     address: &str,
     settings: &TransportSettings,
 ) -> Result<PeerClient<Channel>, DialError> {
-    let channel = timeout(settings.connect_timeout, connect_to(carrier, name, address, settings))
+    let failed = |source| DialError::Connect { address: address.to_owned(), source };
+    let (endpoint, dial) = if let Some(path) = address.strip_prefix(UNIX_PREFIX) {
+        (Endpoint::from_static("http://localhost"), dial_unix(name, path, settings))
+    } else {
+        // Outside of the time limit, so that a slow name server does not pass for a machine that is down.
+        let sockets = resolve(address)
+            .await
+            .map_err(|source| DialError::Lookup { address: address.to_owned(), source })?;
+        let first = sockets.first().ok_or_else(|| DialError::NoAddress(name.to_owned()))?;
+        (
+            Endpoint::from_shared(format!("http://{first}")).map_err(failed)?,
+            dial_tcp(carrier, name, address, sockets, settings),
+        )
+    };
+    let endpoint = configure(endpoint, carrier, settings);
+    let channel = timeout(settings.connect_timeout, channel::open(endpoint, dial))
         .await
-        .map_err(|_| DialError::Timeout(address.to_owned()))??;
+        .map_err(|_| DialError::Timeout(address.to_owned()))?
+        .map_err(failed)?;
     let client = PeerClient::new(channel)
         .max_decoding_message_size(GRPC_BYTES_MAX)
         .max_encoding_message_size(GRPC_BYTES_MAX);
     Ok(client)
-}
-
-async fn connect_to(
-    carrier: Option<&StreamCarrier>,
-    name: &str,
-    address: &str,
-    settings: &TransportSettings,
-) -> Result<Channel, DialError> {
-    if let Some(path) = address.strip_prefix(UNIX_PREFIX) {
-        let endpoint = configure(Endpoint::from_static("http://localhost"), carrier, settings);
-        let connected = channel::open(endpoint, dial_unix(name, path, settings)).await;
-        return connected.map_err(|source| DialError::Connect { address: address.to_owned(), source });
-    }
-    let found = tokio::net::lookup_host(address)
-        .await
-        .map_err(|source| DialError::Lookup { address: address.to_owned(), source })?;
-    let mut error = DialError::NoIpAddress(address.to_owned());
-    for socket in found {
-        let connected = match Endpoint::from_shared(format!("http://{socket}")) {
-            Ok(endpoint) => {
-                channel::open(
-                    configure(endpoint, carrier, settings),
-                    dial_tcp(carrier, name, address, socket, settings),
-                )
-                .await
-            }
-            Err(source) => Err(source),
-        };
-        match connected {
-            Ok(channel) => return Ok(channel),
-            Err(source) => error = DialError::Connect { address: address.to_owned(), source },
-        }
-    }
-    Err(error)
 }
 
 fn dial_unix(name: &str, path: &str, settings: &TransportSettings) -> Dial {
@@ -312,16 +297,22 @@ fn dial_unix(name: &str, path: &str, settings: &TransportSettings) -> Dial {
 }
 
 /// As in etcd, a Unix socket that is named `host:port` needs a certificate for that host.
-pub(super) fn socket_name(path: &str) -> &str {
+fn socket_name(path: &str) -> &str {
     path.rsplit('/').next().filter(|name| name.contains(':')).unwrap_or("localhost")
 }
 
-/// Connects to one socket, and under TLS does the handshake with the member that is to be there.
+/// Returns the `host:port` for whose host a member needs a certificate, if it is dialled at `address`.
+#[must_use]
+pub fn certified_address(address: &str) -> &str {
+    address.strip_prefix(UNIX_PREFIX).map_or(address, socket_name)
+}
+
+/// Connects to one of `sockets`, and under TLS does the handshake with the member that is to be there.
 fn dial_tcp(
     carrier: Option<&StreamCarrier>,
     name: &str,
     address: &str,
-    socket: SocketAddr,
+    sockets: Vec<SocketAddr>,
     settings: &TransportSettings,
 ) -> Dial {
     // Only the stream holds it, so that it cannot keep the connection open.
@@ -329,10 +320,9 @@ fn dial_tcp(
     let target = (settings.tls.clone(), name.to_owned(), address.to_owned());
     Box::new(move || {
         let (tls, member, address) = target.clone();
-        let observer = observer.clone();
+        let (observer, sockets) = (observer.clone(), sockets.clone());
         Box::pin(async move {
-            let tcp = TcpStream::connect(socket).await?;
-            tcp.set_nodelay(true)?;
+            let tcp = connect_any(sockets).await?;
             if let Some(observer) = observer.upgrade() {
                 observer.attach(&tcp);
             }
@@ -455,16 +445,14 @@ pub(super) async fn keep_connected(target: DialTarget) {
             pause = Duration::ZERO;
         }
         tokio::select! {
-                    biased;
-                    () = order.sign_of_life(&target) => {
-                        order.restart();
-                        backoff.reset();
+            biased;
+            () = order.sign_of_life(&target) => {
+                order.restart();
+                backoff.reset();
+            }
+            () = tokio::time::sleep(jittered(pause)) => {}
+        }
         pause = backoff.pause();
-                    }
-                    () = tokio::time::sleep(jittered(pause)) => {
-                        pause = backoff.pause();
-                    }
-                }
     }
 }
 
@@ -542,8 +530,16 @@ async fn introduce_unless_moved(
     }
     // If this attempt fails, the next one follows at once.
     target.seen.notify_one();
-    let moved = |_elapsed| DialError::Moved(target.name.clone());
-    timeout(target.context.settings.reconnect_min, introduced).await.map_err(moved)?
+    // The first address of a name may be the silent one, and a peer that keeps calling must not keep the next from being tried.
+    let has_several = order.known.iter().any(|address| known_addresses(address).is_ok_and(|count| count > 1));
+    let grace =
+        target.context.settings.reconnect_min + if has_several { FALLBACK_DELAY } else { Duration::ZERO };
+    timeout(grace, introduced).await.map_err(|_elapsed| {
+        let unresolved = |address: &String| {
+            Some(DialError::Lookup { source: known_addresses(address).err()?, address: address.clone() })
+        };
+        order.known.iter().find_map(unresolved).unwrap_or_else(|| DialError::Moved(target.name.clone()))
+    })?
 }
 
 /// Connects and makes sure that it is the right node. Returns the client, the stream's first frame, and the address.
@@ -604,7 +600,9 @@ mod tests {
 
     #[test]
     fn of_several_addresses_the_least_clear_silence_counts() {
-        let (nobody, lost) = (|| DialError::NoIpAddress("a".into()), || DialError::Timeout("b".into()));
+        let unresolved = |source| DialError::Lookup { address: "a:1".into(), source };
+        let (nobody, lost) =
+            (|| unresolved(LookupError::NoSuchName("a".into())), || DialError::Timeout("b".into()));
         for (one, other) in [(nobody(), lost()), (lost(), nobody())] {
             assert_eq!(Silence::from(&one.or_less_clear(other)), Silence::Lost);
         }
@@ -612,7 +610,9 @@ mod tests {
         assert_eq!(Silence::from(&unclear.or_less_clear(lost())), Silence::Unclear);
         assert_eq!(
             DialError::NoAddress("n".into()).or_less_clear(nobody()).to_string(),
-            "a has no IP address"
+            "the host of a:1 does not resolve (no host is called a)"
         );
+        // `recover` would take a member for stopped that only cannot be looked up.
+        assert_eq!(Silence::from(&unresolved(LookupError::Unfinished("a".into()))), Silence::Unclear);
     }
 }

@@ -50,7 +50,7 @@ pub use bootstrap::{
     BootstrapError, BootstrapStore, StoreError, Surroundings, SurroundingsFuture, bootstrap,
 };
 pub use convert::{ENTRY_BYTES_MAX, GRPC_BYTES_MAX, ITEMS_MAX, Malformed};
-pub use dial::{Resolver, Silence};
+pub use dial::{Resolver, Silence, certified_address};
 pub use directory::{PeerDirectory, PeerInfo, directory_of};
 pub use elsewhere::{MembershipProblem, MembershipQuery, Misplacement, PlaceCheck};
 pub use outbox::SendError;

@@ -19,7 +19,7 @@ pub struct TransportSettings {
     pub reconnect_min: Duration,
     /// The longest pause between attempts.
     pub reconnect_max: Duration,
-    /// How long one attempt may take: name look-up, TCP, HTTP/2, and each question asked over it.
+    /// How long one attempt may take after the lookup of the name: TCP, HTTP/2, and each question asked over it.
     pub connect_timeout: Duration,
     /// An idle connection is probed this often.
     pub keepalive_interval: Duration,

@@ -39,6 +39,8 @@ pub struct PortOptions {
     pub also_plain: Vec<ListenPlace>,
     /// Set `SO_REUSEPORT`.
     pub reuses_ports: bool,
+    /// As in Go, `0.0.0.0` stands for the addresses of IPv6, too.
+    pub has_dual_wildcard: bool,
 }
 
 /// A further place at which clients are served.

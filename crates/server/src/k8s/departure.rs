@@ -3,11 +3,11 @@
 //! Both end its access, but so does a new service account, when the quorum may still need it, and the denials look alike. Two
 //! sources outlast the token: DNS, and a watch that was opened before.
 
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use kuberaft_client::internal::resolver::{LookupError, resolve_host};
 use parking_lot::Mutex;
-use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout};
 
 use super::{PodSettings, REQUEST_TIMEOUT};
@@ -33,8 +33,11 @@ impl UninstallSign {
 pub(super) async fn has_lost_name(settings: &PodSettings) -> bool {
     let configuration = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let resolve = |host: String| async move {
-        let found = timeout(REQUEST_TIMEOUT, lookup_host((host, 0))).await.ok()?;
-        Some(found.into_iter().flatten().map(|address| address.ip()).collect())
+        match timeout(REQUEST_TIMEOUT, resolve_host(&host, 0)).await.ok()? {
+            Ok(found) => Some(found.iter().map(SocketAddr::ip).collect()),
+            Err(LookupError::NoSuchName(_)) => Some(Vec::new()),
+            Err(LookupError::Failed { .. } | LookupError::Unfinished(_)) => None,
+        }
     };
     is_name_elsewhere(settings, &configuration, resolve).await
 }
@@ -44,7 +47,7 @@ fn is_foreign(ip: &IpAddr) -> bool {
     UdpSocket::bind((*ip, 0)).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
 }
 
-/// `resolve` returns `None` for a timeout, and no address for a failure.
+/// `resolve` returns `None` if the name servers fail, and no address for a name that does not exist.
 async fn is_name_elsewhere<F: Future<Output = Option<Vec<IpAddr>>>>(
     settings: &PodSettings,
     resolv_conf: &str,
@@ -58,8 +61,8 @@ async fn is_name_elsewhere<F: Future<Output = Option<Vec<IpAddr>>>>(
     let domain = domain.trim_end_matches('.');
     let own = format!("{}.{domain}.", settings.host(&settings.pod));
     let is_elsewhere = |found: Option<Vec<IpAddr>>| found.is_some_and(|ips| ips.iter().all(is_foreign));
-    // The resolver gives one kind of error for a missing name and for an outage. So a name that always exists must resolve
-    // between two failures.
+    // A name server that has just started may deny every name. So a name that always exists must resolve between two
+    // denials.
     is_elsewhere(resolve(own.clone()).await)
         && resolve(format!("kubernetes.default.svc.{domain}.")).await.is_some_and(|ips| !ips.is_empty())
         && is_elsewhere(resolve(own).await)

@@ -6,9 +6,11 @@ use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener as StdUnixListener, UnixStream};
 use std::path::Path;
 
+use kuberaft_client::internal::resolver::resolve_host;
 use kuberaft_runtime::PortListener;
 use kuberaft_types::Address;
-use tokio::net::{TcpListener, TcpSocket, UnixListener, lookup_host};
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpSocket, UnixListener};
 
 use super::ServerError;
 use crate::config::error::Spelling;
@@ -51,12 +53,12 @@ impl Listeners {
         let ops = config.ports.ops_listeners.iter().map(|wanted| (Setting::OpsAddr, wanted.clone()));
         let (mut ports, mut peers) = (Vec::new(), Vec::new());
         for (setting, wanted) in own.chain(clients).chain(ops) {
-            let socket = Socket::bind(spell(setting), &wanted.place, config.ports.reuses_ports).await?;
+            let socket = Socket::bind(spell(setting), &wanted.place, config).await?;
             ports.push(BoundPort { setting, wanted, socket });
         }
         let own = config.ports.peer_listeners.is_empty().then(|| ListenPlace::Tcp(config.peer_addr.clone()));
         for place in own.iter().chain(&config.ports.peer_listeners) {
-            peers.push(Socket::bind(spell(Setting::PeerAddr), place, config.ports.reuses_ports).await?);
+            peers.push(Socket::bind(spell(Setting::PeerAddr), place, config).await?);
         }
         Ok(Self { peers, ports })
     }
@@ -81,9 +83,13 @@ impl BoundPort {
 }
 
 impl Socket {
-    async fn bind(flag: &'static str, place: &ListenPlace, reuses_port: bool) -> Result<Self, ServerError> {
+    async fn bind(
+        flag: &'static str,
+        place: &ListenPlace,
+        config: &NodeSettings,
+    ) -> Result<Self, ServerError> {
         Ok(match place {
-            ListenPlace::Tcp(address) => Self::Tcp(listen(flag, address, reuses_port).await?),
+            ListenPlace::Tcp(address) => Self::Tcp(listen(flag, address, config).await?),
             ListenPlace::Unix(path) => Self::Unix(listen_unix(path)?),
         })
     }
@@ -101,11 +107,15 @@ impl Socket {
 }
 
 /// Binds the first of the host's addresses that can be bound.
-async fn bind(address: String, reuses_port: bool) -> io::Result<TcpListener> {
+async fn bind(host: &str, port: u16, reuses_port: bool) -> io::Result<TcpListener> {
     let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
-    for address in lookup_host(address).await? {
+    for address in resolve_host(host, port).await? {
         bound = bound.or_else(|_| {
             let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            if address.is_ipv6() {
+                // Otherwise a setting of the kernel decides whether `[::]` includes IPv4.
+                SockRef::from(&socket).set_only_v6(false)?;
+            }
             socket.set_reuseaddr(true)?;
             socket.set_reuseport(reuses_port)?;
             socket.bind(address)?;
@@ -118,13 +128,14 @@ async fn bind(address: String, reuses_port: bool) -> io::Result<TcpListener> {
 async fn listen(
     flag: &'static str,
     address: &Address,
-    reuses_port: bool,
+    config: &NodeSettings,
 ) -> Result<StdListener, ServerError> {
-    let bound = match bind(address.to_string(), reuses_port).await {
+    let bind = |host| bind(host, address.port, config.ports.reuses_ports);
+    let is_all_of_both = address.host.parse() == Ok(Ipv6Addr::UNSPECIFIED)
+        || (config.ports.has_dual_wildcard && address.host.parse() == Ok(Ipv4Addr::UNSPECIFIED));
+    let bound = match bind(if is_all_of_both { "::" } else { &address.host }).await {
         // All addresses of a machine whose kernel has no IPv6 are those of IPv4.
-        Err(error) if is_all_of_ipv6(address) && error.kind() != io::ErrorKind::AddrInUse => {
-            bind(format!("{}:{}", Ipv4Addr::UNSPECIFIED, address.port), reuses_port).await
-        }
+        Err(error) if is_all_of_both && error.kind() != io::ErrorKind::AddrInUse => bind("0.0.0.0").await,
         bound => bound,
     };
     let bound = bound.and_then(TcpListener::into_std);
@@ -151,9 +162,4 @@ fn listen_unix(path: &Path) -> io::Result<StdUnixListener> {
     bind().map_err(|error| {
         io::Error::new(error.kind(), format!("cannot listen on the socket {}: {error}", path.display()))
     })
-}
-
-/// `[::]`, which stands for the addresses of IPv4, too.
-fn is_all_of_ipv6(address: &Address) -> bool {
-    address.host.parse() == Ok(Ipv6Addr::UNSPECIFIED)
 }

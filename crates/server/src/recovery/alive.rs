@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kuberaft_client::internal::resolver::{LookupError, resolve};
 use kuberaft_core::membership::{HelloAnswer, InitialCluster, InitialMember, Local};
 use kuberaft_platform::metrics::Metrics;
 use kuberaft_platform::tls::{PeerSource, PeerTls, Port};
@@ -13,7 +14,6 @@ use kuberaft_runtime::transport;
 use kuberaft_runtime::transport::{Silence, who_answers};
 use kuberaft_types::{ClusterId, NodeId};
 use serde::Serialize;
-use tokio::net::lookup_host;
 
 use super::RecoveryError;
 use crate::k8s::{self, Kube};
@@ -175,11 +175,14 @@ impl PodDirectory {
         };
         let kube =
             looked.inspect_err(|error| tracing::debug!(%error, "where the pods are is asked of DNS alone"));
-        let has_dns = kube.is_err() && lookup_host(KNOWN_TO_DNS).await.is_ok();
+        let has_dns = kube.is_err() && resolve(KNOWN_TO_DNS).await.is_ok();
         for name in names {
             let is_stopped = match &kube {
                 Ok(kube) => !addresses.names().contains(name) || kube.is_down(name).await,
-                Err(_) => has_dns && lookup_host(addresses.by_name(name)).await.is_err(),
+                Err(_) => {
+                    has_dns
+                        && matches!(resolve(&addresses.by_name(name)).await, Err(LookupError::NoSuchName(_)))
+                }
             };
             stopped.extend(is_stopped.then(|| name.clone()));
         }
