@@ -26,6 +26,7 @@ use tokio_rustls::rustls::{
     self, CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, RootCertStore,
     SignatureScheme,
 };
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage};
 use x509_parser::parse_x509_certificate;
 use x509_parser::x509::X509Version;
 
@@ -75,6 +76,23 @@ impl UnusableIssuer {
         match error {
             rustls::Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
             _ => None,
+        }
+    }
+}
+
+/// As in Go, `anyExtendedKeyUsage` includes every usage.
+struct UsageOrAny(KeyUsage);
+
+impl ExtendedKeyUsageValidator for UsageOrAny {
+    fn validate(&self, listed: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        const ANY: [usize; 5] = [2, 5, 29, 37, 0];
+        let listed =
+            listed.map(|usage| Ok(usage?.to_decoded_oid())).collect::<Result<Vec<_>, webpki::Error>>()?;
+        let allows = |usage: &Vec<usize>| *usage == ANY || self.0.oid_values().eq(usage.iter().copied());
+        if listed.is_empty() || listed.iter().any(allows) {
+            Ok(())
+        } else {
+            Err(webpki::Error::UnknownIssuer)
         }
     }
 }
@@ -169,14 +187,47 @@ impl Authorities {
         ends.filter(|end_s| *end_s >= now_s).min()
     }
 
+    /// Returns whether a trusted certificate stands only for itself.
+    pub fn has_pinned(&self) -> bool {
+        self.trusted.iter().any(|trusted| !trusted.may_sign)
+    }
+
     /// Runs `verify` with the anchors that count `now`.
     fn verify_chain(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
+        usage: KeyUsage,
         verify: impl Fn(RootCertStore) -> Result<(), rustls::Error>,
     ) -> Result<(), rustls::Error> {
+        // rustls has no setting for the usage, and only it can translate the errors of the library below it.
+        let verify = |roots: RootCertStore| {
+            verify(roots.clone()).or_else(|error| {
+                let is_about_usage = matches!(
+                    error,
+                    rustls::Error::InvalidCertificate(CertificateError::InvalidPurposeContext { .. })
+                );
+                let is_for_any = |leaf: EndEntityCert<'_>| {
+                    let all = self.algorithms.all;
+                    leaf.verify_for_usage(
+                        all,
+                        &roots.roots,
+                        intermediates,
+                        now,
+                        UsageOrAny(usage),
+                        None,
+                        None,
+                    )
+                    .is_ok()
+                };
+                if is_about_usage && EndEntityCert::try_from(leaf).is_ok_and(is_for_any) {
+                    Ok(())
+                } else {
+                    Err(error)
+                }
+            })
+        };
         let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         let usable = self.trusted.iter().filter(|trusted| trusted.flaw(leaf, now_s).is_none());
         if let Err(error) = verify(usable.flat_map(|trusted| trusted.anchor.roots.clone()).collect()) {
@@ -210,7 +261,7 @@ impl ServerCertVerifier for Authorities {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let parsed = ParsedCertificate::try_from(leaf)?;
-        self.verify_chain(leaf, intermediates, now, |roots| {
+        self.verify_chain(leaf, intermediates, now, KeyUsage::server_auth(), |roots| {
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 &roots,
@@ -256,7 +307,7 @@ impl ClientCertVerifier for Authorities {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.verify_chain(leaf, intermediates, now, |roots| {
+        self.verify_chain(leaf, intermediates, now, KeyUsage::client_auth(), |roots| {
             // Building fails only if there are no roots.
             let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider()).build();
             let verifier = verifier.map_err(|_| CertificateError::UnknownIssuer)?;

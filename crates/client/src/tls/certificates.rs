@@ -18,11 +18,16 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
+use super::unsupported::unsupported;
 use super::{IdentitySettings, TlsError};
 
 /// What does the cryptography, for all of them.
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring_provider())
+    Arc::new(CryptoProvider {
+        #[cfg(feature = "ecdsa-sha512")]
+        signature_verification_algorithms: *super::signatures::ALGORITHMS,
+        ..ring_provider()
+    })
 }
 
 // Not `expect`: a program that depends on this crate may have an earlier rustls.
@@ -95,10 +100,9 @@ pub fn identity(files: &IdentitySettings, cert: &[u8], key: &[u8]) -> Result<Cer
         what: "private key",
         error,
     })?;
-    let key = CertifiedKey::from_der(chain, key, &provider()).map_err(|error| TlsError::Key {
-        cert: cert_path.clone(),
-        key: key_path.clone(),
-        error,
+    let key = CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match unsupported(&error) {
+        Some(why) => TlsError::Unusable { path: cert_path.clone(), why },
+        None => TlsError::Key { cert: cert_path.clone(), key: key_path.clone(), error },
     })?;
     Ok(CertificateAndKey { key: Arc::new(key), not_after, names, described })
 }

@@ -10,8 +10,8 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 use tokio_rustls::{TlsConnector, TlsStream, client};
 
-use super::authorities::UnusableIssuer;
 use super::reloaded::{DerivedIdentity, ReloadedConfig};
+use super::unsupported::unsupported;
 use super::{ConnectorSettings, TlsError, Wire, certificates};
 
 /// What is spoken inside unless told otherwise.
@@ -136,8 +136,8 @@ pub async fn client_config(connector: &Connector) -> rustls::ClientConfig {
 /// A handshake's failure, with what to do about it where that is known.
 fn explained(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
-    if let Some(issuer) = cause.and_then(UnusableIssuer::of) {
-        return io::Error::new(io::ErrorKind::InvalidData, issuer.to_string());
+    if let Some(why) = cause.and_then(unsupported) {
+        return io::Error::new(io::ErrorKind::InvalidData, why);
     }
     let message = match cause {
         Some(rustls::Error::InvalidMessage(_)) => format!("it does not use TLS; use http:// ({error})"),

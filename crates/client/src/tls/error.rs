@@ -44,6 +44,14 @@ pub enum TlsError {
         /// Why not.
         error: rustls::Error,
     },
+    /// A certificate that the other side is certain to refuse.
+    #[error("whoever presents {} is refused, because {why}", path.display())]
+    Unusable {
+        /// Which.
+        path: PathBuf,
+        /// As the other side would put it.
+        why: String,
+    },
     /// Nobody types a password at a server's start.
     #[error(
         "the key in {} is encrypted: decrypt it, for example with `openssl pkey -in {} -out plain.key`",

@@ -8,6 +8,9 @@ mod connect;
 mod error;
 mod reloaded;
 mod settings;
+#[cfg(feature = "ecdsa-sha512")]
+mod signatures;
+mod unsupported;
 mod wire;
 
 pub use certificates::use_ring;
@@ -23,6 +26,7 @@ pub mod internal {
     #[cfg(feature = "fuzzing")]
     pub use super::connect::{client_config, reading_once};
     pub use super::reloaded::DerivedIdentity;
+    pub use super::unsupported::unsupported;
 
     /// The trusted certificates.
     pub mod authorities {

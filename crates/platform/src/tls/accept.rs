@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use kuberaft_client::tls::Wire;
-use kuberaft_client::tls::internal::authorities::UnusableIssuer;
+use kuberaft_client::tls::internal::unsupported;
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -53,13 +53,8 @@ enum HandshakeError {
     Closed,
     #[error("the handshake took longer than {0:?}")]
     Slow(Duration),
-    #[error(
-        "its certificate is X.509 version 1, but only version 3 is accepted: reissue it with an extension, \
-         for example with `openssl x509 -req -extfile <(echo extendedKeyUsage=clientAuth)`"
-    )]
-    OldCertificate,
     #[error("{0}")]
-    Issuer(String),
+    Unsupported(String),
     #[error("{0}")]
     Handshake(io::Error),
 }
@@ -121,15 +116,7 @@ impl Acceptor {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.0.port.material().server));
         let tls = acceptor.accept(tcp).await.map_err(|error| {
             let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
-            if let Some(issuer) = cause.and_then(UnusableIssuer::of) {
-                return HandshakeError::Issuer(issuer.to_string());
-            }
-            // rustls passes this cause on without a type of its own.
-            if error.to_string().contains("UnsupportedCertVersion") {
-                HandshakeError::OldCertificate
-            } else {
-                HandshakeError::Handshake(error)
-            }
+            cause.and_then(unsupported).map_or(HandshakeError::Handshake(error), HandshakeError::Unsupported)
         })?;
         Ok(Wire::Tls(Box::new(TlsStream::Server(tls))))
     }

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io;
 
-use kuberaft_client::tls::internal::authorities::UnusableIssuer;
+use kuberaft_client::tls::internal::unsupported;
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 
 /// What the innermost cause of a failed connection between members says and what to do about it; `None` if it is not of
@@ -42,9 +42,9 @@ fn tls_error<'a>(cause: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> 
     }
 }
 
-fn sentence(error: &rustls::Error) -> String {
-    if let Some(issuer) = UnusableIssuer::of(error) {
-        return issuer.to_string();
+pub(super) fn sentence(error: &rustls::Error) -> String {
+    if let Some(why) = unsupported(error) {
+        return why;
     }
     match error {
         rustls::Error::InvalidCertificate(error) => certificate(error),
@@ -93,9 +93,6 @@ fn certificate(error: &CertificateError) -> String {
             "its certificate is not valid for server authentication: issue one with the extended key usages \
              serverAuth and clientAuth"
                 .to_owned()
-        }
-        other if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            "its certificate is a CA certificate: give the member a certificate signed by that CA".to_owned()
         }
         other => format!("its certificate cannot be verified: {other}"),
     }

@@ -1,11 +1,74 @@
 //! Describes and checks the certificates that a node presents.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use kuberaft_client::tls::internal::certificates::{CertificateAndKey, dns_names};
+use kuberaft_client::tls::internal::authorities::{Authorities, UnusableIssuer};
+use kuberaft_client::tls::internal::certificates::{CertificateAndKey, dns_names, server_name};
 use kuberaft_client::tls::{IdentitySettings, TlsError};
+use tokio_rustls::rustls::client::danger::ServerCertVerifier;
+use tokio_rustls::rustls::pki_types::UnixTime;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::CertifiedKey;
+use tokio_rustls::rustls::{self, CertificateError};
 use x509_parser::parse_x509_certificate;
+
+use super::explain::sentence;
+
+/// What a member shows to its peers, and the verifier that they have if their CA file is the same.
+pub(super) struct ShownToPeers {
+    pub(super) served: ShownChain,
+    /// `None` if callers need no certificate.
+    pub(super) dialled_with: Option<ShownChain>,
+    pub(super) authorities: Arc<Authorities>,
+}
+
+#[derive(Clone)]
+pub(super) struct ShownChain {
+    path: PathBuf,
+    key: Arc<CertifiedKey>,
+}
+
+impl ShownChain {
+    pub(super) fn of(files: &IdentitySettings, identity: &CertificateAndKey) -> Self {
+        Self { path: files.cert.clone(), key: Arc::clone(&identity.key) }
+    }
+}
+
+impl ShownToPeers {
+    /// Verifies the certificates as a peer does that dials this member by one of `hosts`.
+    pub(super) fn verify(&self, hosts: &[String]) -> Result<(), TlsError> {
+        let now = UnixTime::now();
+        let [leaf, intermediates @ ..] = &self.served.key.cert[..] else { return Ok(()) };
+        let as_server = hosts
+            .iter()
+            .filter_map(|host| server_name(host).ok())
+            .map(|name| self.authorities.verify_server_cert(leaf, intermediates, &name, &[], now).map(drop));
+        self.judge(&self.served, as_server.reduce(Result::or).unwrap_or(Ok(())))?;
+        let Some(dialled_with) = &self.dialled_with else { return Ok(()) };
+        let [leaf, intermediates @ ..] = &dialled_with.key.cert[..] else { return Ok(()) };
+        self.judge(dialled_with, self.authorities.verify_client_cert(leaf, intermediates, now).map(drop))
+    }
+
+    fn judge(&self, shown: &ShownChain, verified: Result<(), rustls::Error>) -> Result<(), TlsError> {
+        use CertificateError::{BadSignature, NotValidYetContext, UnknownIssuer};
+        let Err(error) = verified else { return Ok(()) };
+        let why = match &error {
+            // A new certificate and a clock that is a little behind. That passes by itself.
+            rustls::Error::InvalidCertificate(NotValidYetContext { .. }) => return Ok(()),
+            _ if matches!(UnusableIssuer::of(&error), Some(UnusableIssuer::NotValidYet(_))) => return Ok(()),
+            // A file of pinned certificates need only list those of the others.
+            rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) if self.authorities.has_pinned() => return Ok(()),
+            rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
+                "its certificate does not lead to a CA in the members' CA file: add its CA to that file, and put any \
+                 intermediates after the certificate. An RSA key of a CA needs at least 2048 bits"
+                    .to_owned()
+            }
+            _ => sentence(&error),
+        };
+        Err(TlsError::Unusable { path: shown.path.clone(), why })
+    }
+}
 
 /// A certificate that was made here.
 pub(super) fn made(key: CertifiedKey) -> Result<CertificateAndKey, TlsError> {

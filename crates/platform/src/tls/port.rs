@@ -2,7 +2,7 @@
 //! certificate has reached half of its time.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use kuberaft_client::tls::internal::authorities::Authorities;
@@ -22,6 +22,7 @@ use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
 use super::caller::OwnCall;
+use super::own_certificates::{ShownChain, ShownToPeers};
 use super::policy::{AdministratorCheck, CurrentAdministrators};
 use super::secret::{Leaf, certificate_name, warn_if_open};
 use super::self_signed::{self, AnyServer};
@@ -47,6 +48,8 @@ pub(super) struct Material {
     pub(super) callers: Option<Arc<dyn ClientCertVerifier>>,
     /// Set if the handshake alone does not show that a caller is a member.
     pub(super) own_call: Option<OwnCall>,
+    /// Set for a peer port whose certificates come from files.
+    shown: Option<ShownToPeers>,
     not_after: i64,
     /// When the next certificate of the CA file expires.
     ca_not_after: Option<i64>,
@@ -114,6 +117,8 @@ pub struct Port {
     current: RwLock<LoadedMaterial>,
     expiry: IntGaugeVec,
     administrators: AdministratorCheck,
+    /// By which peers dial this member, once its certificate was found to be good for that.
+    own_hosts: OnceLock<Vec<String>>,
 }
 
 /// What a client port would otherwise read from its three files.
@@ -239,6 +244,7 @@ impl Port {
             current: RwLock::new(LoadedMaterial { contents, material }),
             expiry,
             administrators,
+            own_hosts: OnceLock::new(),
         };
         port.report_expiries();
         Ok(port)
@@ -285,9 +291,23 @@ impl Port {
             return Ok(());
         }
         let material = Arc::new(self.files.make(&contents, &self.administrators)?);
+        if let Some((shown, hosts)) = material.shown.as_ref().zip(self.own_hosts.get()) {
+            shown.verify(hosts)?;
+        }
         tracing::info!(port = self.name(), certificate = material.described, "took over new certificates");
         *self.current.write() = LoadedMaterial { contents, material };
         self.report_expiries();
+        Ok(())
+    }
+
+    /// Verifies this member's certificates as its peers will, which dial it by one of `hosts`. From then on, that is also a
+    /// condition for new files.
+    ///
+    /// # Errors
+    /// The peers would refuse them.
+    pub fn verify_as_peers(&self, hosts: Vec<String>) -> Result<(), TlsError> {
+        self.material().shown.as_ref().map_or(Ok(()), |shown| shown.verify(&hosts))?;
+        self.own_hosts.get_or_init(|| hosts);
         Ok(())
     }
 
@@ -432,38 +452,7 @@ impl CertificateSource {
     fn make(&self, contents: &[Vec<u8>], administrators: &AdministratorCheck) -> Result<Material, TlsError> {
         match (self, contents) {
             (Self::Peer(own, trust, restrictions), [cert, key, more @ ..]) => {
-                let identity = certificates::identity(own, cert, key)?;
-                let (authorities, more) = match (trust, more) {
-                    (PeerTrust::File(path), [pem, more @ ..]) => (Authorities::of_file(path, pem)?, more),
-                    _ => (Authorities::of_machine()?, more),
-                };
-                let is_mutual = !matches!(trust, PeerTrust::Machine { is_mutual: false });
-                let (dialling, crl) = match (&restrictions.dialling, more) {
-                    (Some(files), [crl @ .., cert, key]) => {
-                        let dialling = certificates::identity(files, cert, key)?;
-                        crate::tls::own_certificates::check_peer(files, &dialling, (false, true))?;
-                        (Some(dialling), crl)
-                    }
-                    _ => (None, more),
-                };
-                crate::tls::own_certificates::check_peer(
-                    own,
-                    &identity,
-                    (true, is_mutual && dialling.is_none()),
-                )?;
-                // Among the system's CAs, some always expire soon, and are none of this cluster's.
-                let ca_not_after =
-                    authorities.next_expiry_s().filter(|_| matches!(trust, PeerTrust::File(_)));
-                let authorities = Arc::new(authorities.revoking(restrictions.revoked(crl.first())?));
-                // An administrator is no member.
-                let restrict = || restrictions.restrict(authorities.clone(), AdministratorCheck::default());
-                let callers = is_mutual.then(restrict).transpose()?;
-                let own_call = (!restrictions.has_allowed_names()).then(|| {
-                    let certificate = dialling.as_ref().unwrap_or(&identity).key.cert[0].clone();
-                    OwnCall { is_also_served: certificate == identity.key.cert[0], certificate }
-                });
-                let material = peer_material(identity, dialling.as_ref(), callers, Some(authorities))?;
-                Ok(Material { own_call, ca_not_after, ..material })
+                file_material(own, trust, restrictions, (cert, key), more)
             }
             (Self::Secret { source, member, lifetime }, [text]) => {
                 let nowhere = Path::new("the Secret");
@@ -497,6 +486,52 @@ impl CertificateSource {
             _ => unreachable!("as many contents as paths"),
         }
     }
+}
+
+/// The peer port's, by files. `more` has the contents of those after the certificate and its key.
+fn file_material(
+    own: &IdentitySettings,
+    trust: &PeerTrust,
+    restrictions: &PortSettings,
+    (cert, key): (&[u8], &[u8]),
+    more: &[Vec<u8>],
+) -> Result<Material, TlsError> {
+    let identity = certificates::identity(own, cert, key)?;
+    let (authorities, more) = match (trust, more) {
+        (PeerTrust::File(path), [pem, more @ ..]) => (Authorities::of_file(path, pem)?, more),
+        _ => (Authorities::of_machine()?, more),
+    };
+    let is_mutual = !matches!(trust, PeerTrust::Machine { is_mutual: false });
+    let (dialling, crl) = match (&restrictions.dialling, more) {
+        (Some(files), [crl @ .., cert, key]) => {
+            let dialling = certificates::identity(files, cert, key)?;
+            crate::tls::own_certificates::check_peer(files, &dialling, (false, true))?;
+            (Some(dialling), crl)
+        }
+        _ => (None, more),
+    };
+    crate::tls::own_certificates::check_peer(own, &identity, (true, is_mutual && dialling.is_none()))?;
+    // Among the system's CAs, some always expire soon, and are none of this cluster's.
+    let ca_not_after = authorities.next_expiry_s().filter(|_| matches!(trust, PeerTrust::File(_)));
+    let authorities = Arc::new(authorities.revoking(restrictions.revoked(crl.first())?));
+    // An administrator is no member.
+    let restrict = || restrictions.restrict(authorities.clone(), AdministratorCheck::default());
+    let callers = is_mutual.then(restrict).transpose()?;
+    let own_call = (!restrictions.has_allowed_names()).then(|| {
+        let certificate = dialling.as_ref().unwrap_or(&identity).key.cert[0].clone();
+        OwnCall { is_also_served: certificate == identity.key.cert[0], certificate }
+    });
+    let served = ShownChain::of(own, &identity);
+    let separate = restrictions.dialling.as_ref().zip(dialling.as_ref());
+    let dialled_with =
+        separate.map_or_else(|| served.clone(), |(files, dialling)| ShownChain::of(files, dialling));
+    let shown = ShownToPeers {
+        served,
+        dialled_with: is_mutual.then_some(dialled_with),
+        authorities: Arc::clone(&authorities),
+    };
+    let material = peer_material(identity, dialling.as_ref(), callers, Some(authorities))?;
+    Ok(Material { own_call, shown: Some(shown), ca_not_after, ..material })
 }
 
 /// A certificate of its own for `member`; trusts those of every secret.
@@ -580,6 +615,7 @@ fn serving_material(
         names,
         callers,
         own_call: None,
+        shown: None,
         not_after,
         ca_not_after: None,
         described,

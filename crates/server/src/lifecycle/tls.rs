@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuberaft_client::internal::resolver::host_of;
 use kuberaft_client::tls::TlsError;
 use kuberaft_platform::metrics::Metrics;
 use kuberaft_platform::tls::{
     Acceptor, HeldSecret, HostOf, PeerSource, PeerTls, Port, SecretSettings, SecretSource,
     peer_port_without_ca, watch,
 };
+use kuberaft_runtime::dialled;
 use kuberaft_runtime::supervision::{Spawned, Tasks};
+use kuberaft_runtime::transport::certified_address;
 
 use super::kubernetes::HeldSecrets;
 use crate::config::NodeSettings;
@@ -49,6 +52,7 @@ impl Tls {
             },
         };
         if let Some(port) = peer.map(Arc::new) {
+            verify_as_peers(&port, config)?;
             // Pods are dialled by their addresses, which no certificate has.
             let host_of =
                 config.kubernetes.clone().map(|pods| -> HostOf { Arc::new(move |pod| pods.host(pod)) });
@@ -78,6 +82,30 @@ impl Tls {
         }
         let watch = (!ports.is_empty()).then(|| tasks.spawn("certificates", watch(ports, interval)));
         Ok(Self { _watch: watch, ..tls })
+    }
+}
+
+/// Refuses a start after which the other members would refuse this one. A node that knows of no others only gets a warning.
+fn verify_as_peers(port: &Port, config: &NodeSettings) -> Result<(), TlsError> {
+    let (own, others): (Vec<_>, Vec<_>) =
+        config.initial_cluster.peers().iter().partition(|peer| peer.name == config.name);
+    let hosts = if let Some(pods) = &config.kubernetes {
+        vec![pods.host(&pods.pod)]
+    } else {
+        let listed =
+            config.ports.listed_urls.iter().filter(|(name, _)| *name == config.name).map(|(_, url)| url);
+        let urls = listed
+            .chain(&config.ports.urls.peer)
+            .map(|url| host_of(certified_address(&dialled(url))).to_owned());
+        let addresses = own.iter().map(|peer| &peer.address).chain(&config.advertise_peer_addr);
+        urls.chain(addresses.map(|address| address.host.clone())).collect()
+    };
+    match port.verify_as_peers(hosts) {
+        Err(error) if others.is_empty() && config.kubernetes.is_none() => {
+            tracing::warn!("no member can join this one: {error}");
+            Ok(())
+        }
+        verified => verified,
     }
 }
 
