@@ -21,6 +21,7 @@ use crate::observer::{ArchiveNotice, ArchiveObserver};
 use crate::runtime::SystemClock;
 use crate::shelf::Shelf;
 use crate::store::ShelfStore;
+use crate::store_client::Retrying;
 
 /// The least time between two progress reports, however short the interval is.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
@@ -60,7 +61,8 @@ pub async fn run_archiver(
     stop: LocalBoxFuture<'_, ()>,
 ) -> Result<(), ArchiveRunError> {
     let settings = Arc::new(settings);
-    let store = ShelfStore::open(&settings.shelf, &settings.keyring, &*settings.observer)?;
+    let store =
+        ShelfStore::open_with(&settings.shelf, &settings.keyring, &*settings.observer, Retrying::Briefly)?;
     settings.shelf.remove_leftovers();
     let reporter = RefCell::new(Reporter {
         settings: Arc::clone(&settings),

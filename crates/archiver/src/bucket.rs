@@ -8,13 +8,14 @@ use std::ffi::OsString;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Weak;
 use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{iter, thread};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt};
+use jiff::SignedDuration;
 use kuberaft_backup::StoredFile;
 use kuberaft_client::tls::use_ring;
 use object_store::aws::AmazonS3Builder;
@@ -22,8 +23,8 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path as ObjectPath;
 use object_store::{
-    ClientConfigKey, ClientOptions, ObjectMeta, ObjectStore, ObjectStoreExt, ObjectStoreScheme,
-    WriteMultipart,
+    ClientConfigKey, ClientOptions, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt,
+    ObjectStoreScheme, WriteMultipart,
 };
 use reqwest::Url;
 
@@ -31,7 +32,7 @@ use crate::aws_profile::{has_credentials, profile_settings};
 use crate::error::StoreError;
 use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress};
 use crate::runtime::block_on;
-use crate::slow_uploads::SlowUploads;
+use crate::store_client::{Retrying, StoreConnector};
 
 /// A part of an upload. S3 allows 10,000 of them, at least 5 MiB each.
 const PART_BYTES: usize = 8 << 20;
@@ -83,7 +84,7 @@ impl Bucket {
     }
 
     /// The store, and the path of the URL in it.
-    fn open(&self) -> Result<(Box<dyn ObjectStore>, ObjectPath), StoreError> {
+    fn open(&self, retrying: Retrying) -> Result<(Box<dyn ObjectStore>, ObjectPath), StoreError> {
         use_ring();
         let (scheme, path) =
             ObjectStoreScheme::parse(&self.url).map_err(|error| invalid_url(self.url.as_str(), error))?;
@@ -94,27 +95,39 @@ impl Bucket {
         };
         let client = client_options(prefix, std::env::vars_os());
         let url = self.url.as_str();
+        // The library reports a value that is no duration.
+        let silence = client.get_config_value(&ClientConfigKey::ReadTimeout);
+        let silence = silence
+            .and_then(|given| given.parse().ok())
+            .map_or(SILENCE, |given: SignedDuration| given.unsigned_abs());
+        let connector =
+            StoreConnector { url: url.to_owned(), silence, retrying, has_reported: Arc::default() };
+        let retries = connector.retries();
         let store: object_store::Result<Box<dyn ObjectStore>> = match scheme {
             ObjectStoreScheme::GoogleCloudStorage => {
-                let builder =
-                    GoogleCloudStorageBuilder::from_env().with_url(url).with_http_connector(SlowUploads);
+                let builder = GoogleCloudStorageBuilder::from_env()
+                    .with_url(url)
+                    .with_retry(retries)
+                    .with_http_connector(connector);
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
             ObjectStoreScheme::MicrosoftAzure => {
-                let builder =
-                    MicrosoftAzureBuilder::from_env().with_url(url).with_http_connector(SlowUploads);
+                let builder = MicrosoftAzureBuilder::from_env()
+                    .with_url(url)
+                    .with_retry(retries)
+                    .with_http_connector(connector);
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
             _ => {
-                let builder = s3_builder()?.with_url(url).with_http_connector(SlowUploads);
+                let builder = s3_builder()?.with_url(url).with_retry(retries).with_http_connector(connector);
                 builder.with_client_options(client).build().map(|store| Box::new(store) as _)
             }
         };
         Ok((store.map_err(|error| self.failed("open", error))?, path))
     }
 
-    pub(crate) fn connect(&self) -> Result<OpenBucket, StoreError> {
-        let (store, path) = self.open()?;
+    pub(crate) fn connect(&self, retrying: Retrying) -> Result<OpenBucket, StoreError> {
+        let (store, path) = self.open(retrying)?;
         Ok(OpenBucket { bucket: self.clone(), store, path })
     }
 
@@ -135,32 +148,49 @@ impl Bucket {
     }
 
     /// Begins an object that is called `name` there.
-    pub(crate) async fn upload(&self, name: &str) -> Result<Upload, StoreError> {
-        let (store, path) = self.open()?;
+    pub(crate) async fn upload(&self, name: &str, retrying: Retrying) -> Result<Upload, StoreError> {
+        let (store, path) = self.open(retrying)?;
         let begun = store.put_multipart(&path.join(name)).await;
         let begun = begun.map_err(|error| self.failed("write to", error))?;
         Ok(Upload { bucket: self.clone(), parts: WriteMultipart::new_with_chunk_size(begun, PART_BYTES) })
     }
 
     /// Reads the object of the URL, and reports its size to `progress`.
-    pub(crate) fn read(self, progress: Option<Weak<dyn ByteProgress>>) -> ObjectReader {
+    pub(crate) fn read(self, progress: Option<Weak<dyn ByteProgress>>, retrying: Retrying) -> ObjectReader {
         let (pieces, received) = sync_channel(PIECES_MAX);
         // Restoring is not asynchronous, and takes its time between two pieces.
         thread::spawn(move || {
             let read: Result<(), StoreError> = block_on(async {
-                let (store, path) = self.open()?;
+                let (store, path) = self.open(retrying)?;
                 let failed = |error| self.failed("read", error);
-                let object = store.get(&path).await.map_err(failed)?;
+                let mut object = store.get(&path).await.map_err(failed)?;
+                let ObjectMeta { size, e_tag, .. } = object.meta.clone();
                 if let Some(progress) = progress.as_ref().and_then(Weak::upgrade) {
-                    progress.set_total(object.meta.size);
+                    progress.set_total(size);
                 }
-                let mut object = object.into_stream().map_err(failed).boxed();
-                while let Some(piece) = object.next().await {
-                    if pieces.send(Ok(piece?)).is_err() {
-                        break;
+                loop {
+                    let (from, mut stream) = (object.range.start, object.into_stream());
+                    let mut offset = from;
+                    let error = loop {
+                        let piece = match stream.next().await {
+                            Some(Ok(piece)) => piece,
+                            Some(Err(error)) => break error,
+                            None => return Ok(()),
+                        };
+                        offset += piece.len() as u64;
+                        if pieces.send(Ok(piece)).is_err() {
+                            return Ok(());
+                        }
+                    };
+                    // The library counts its time for retries from the request, so it has none left in a long download.
+                    if offset == from || e_tag.is_none() {
+                        return Err(failed(error));
                     }
+                    let rest = GetOptions::new()
+                        .with_range(Some(GetRange::Offset(offset)))
+                        .with_if_match(e_tag.clone());
+                    object = store.get_opts(&path, rest).await.map_err(failed)?;
                 }
-                Ok(())
             });
             if let Err(error) = read {
                 let _ = pieces.send(Err(io::Error::other(error)));

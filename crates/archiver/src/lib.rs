@@ -11,6 +11,7 @@ mod connection;
 mod error;
 mod file;
 mod folder;
+mod foreign_keys;
 mod members;
 mod observer;
 mod point;
@@ -18,15 +19,17 @@ mod runtime;
 mod save;
 mod shelf;
 mod sink;
-mod slow_uploads;
 mod source;
 mod store;
+mod store_client;
 pub use archive_metrics::ArchiveMetrics;
 pub use archiver::{ArchiverSettings, run_archiver};
 pub use connection::{ClusterAccess, Reconnect};
 pub use error::{ArchiveRunError, ReadError, SaveError, SnapshotRefusal, StoreError};
 pub use file::{FileTarget, TargetWriter, is_standard_output, open_input};
-pub use observer::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
+pub use observer::{
+    ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, RetryReporter, TransferKind,
+};
 pub use point::{Restorable, StoredState};
 pub use runtime::wall_time;
 pub use save::{Saved, confirm, download, finish, prune};

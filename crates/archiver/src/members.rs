@@ -20,6 +20,7 @@ use kuberaft_replica::parts::snapshot::file::About;
 use tokio::time::timeout;
 
 use crate::archiver::ArchiverSettings;
+use crate::connection::ClusterAccess;
 use crate::error::{MemberError, SaveError, StoreError, StreamError};
 use crate::runtime::{block_on, on_thread};
 use crate::save::{download, finish};
@@ -38,7 +39,8 @@ impl ArchiveSource for Members {
 
     fn end(&self, member: usize) -> MemberRequest<'_, LogEnd> {
         async move {
-            let mut stream = PageStream::open(&self.0, member, None).await?;
+            let access = self.0.access().map_err(cause)?;
+            let mut stream = PageStream::open(&access, &self.0.endpoints[member], None).await?;
             let page = stream.next().await?;
             Ok(LogEnd { cluster_id: page.cluster_id, index: page.first.prev(), clock: stream.clock })
         }
@@ -47,9 +49,10 @@ impl ArchiveSource for Members {
 
     fn pages(&self, member: usize, from: LogIndex) -> MemberRequest<'_, MemberPages> {
         async move {
-            let opened = PageStream::open(&self.0, member, Some(from)).await?;
-            Ok(stream::unfold(opened, |mut opened| async { Some((opened.next().await, opened)) })
-                .boxed_local())
+            let access = self.0.access().map_err(cause)?;
+            let (first, rest) = longest_log(&access, &self.0.endpoints[member], from).await?;
+            let rest = stream::unfold(rest, |mut opened| async { Some((opened.next().await, opened)) });
+            Ok(stream::iter([Ok(first)]).chain(rest).boxed_local())
         }
         .boxed_local()
     }
@@ -71,6 +74,32 @@ impl ArchiveSource for Members {
     }
 }
 
+/// Opens the pages of the member at `endpoint`, and reads the first. If its log begins after `from`, takes those of the member
+/// whose log reaches furthest back.
+async fn longest_log(
+    access: &ClusterAccess,
+    endpoint: &Endpoint,
+    from: LogIndex,
+) -> Result<(ArchivePage, PageStream), FailureCause> {
+    let open = async |access: &ClusterAccess, endpoint: &Endpoint| {
+        let mut opened = PageStream::open(access, endpoint, Some(from)).await?;
+        Ok::<_, FailureCause>((opened.next().await?, opened))
+    };
+    let (mut first, mut rest) = open(access, endpoint).await?;
+    if first.first > from {
+        for member in access.members_behind(endpoint).await {
+            if first.first > from
+                && let Ok((page, pages)) = open(&member, &member.endpoints[0]).await
+                && page.cluster_id == first.cluster_id
+                && page.first < first.first
+            {
+                (first, rest) = (page, pages);
+            }
+        }
+    }
+    Ok((first, rest))
+}
+
 fn cause(error: MemberError) -> FailureCause {
     Arc::new(error)
 }
@@ -89,7 +118,7 @@ async fn save(settings: &ArchiverSettings, member: usize) -> Result<About, Membe
     let mut access = settings.access()?;
     // That member is known to respond, and to be of the right cluster.
     access.endpoints.sort_by_key(|endpoint| *endpoint != settings.endpoints[member]);
-    let mut sink = SnapshotSink::on(shelf)?;
+    let mut sink = SnapshotSink::on(shelf, &**observer)?;
     if let Err(error) =
         download(&access, kuberaft_client::client::Consistency::Linearizable, &mut sink, keyring, &**observer)
             .await
@@ -111,12 +140,11 @@ struct PageStream {
 
 impl PageStream {
     async fn open(
-        settings: &ArchiverSettings,
-        member: usize,
+        access: &ClusterAccess,
+        endpoint: &Endpoint,
         from: Option<LogIndex>,
     ) -> Result<Self, FailureCause> {
-        let access = settings.access().map_err(cause)?;
-        let endpoint = settings.endpoints[member].clone();
+        let endpoint = endpoint.clone();
         let opening = async { Ok(access.connect(&endpoint).await?.archive(from.map(|from| from.0)).await?) };
         let response = timeout(access.timeout, opening).await.unwrap_or(Err(StreamError::Timeout));
         let response = response.map_err(|error| {

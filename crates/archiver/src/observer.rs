@@ -23,7 +23,13 @@ pub trait ArchiveObserver: Send + Sync {
 
     /// Begins the replay of this many log objects.
     fn replay(&self, objects: usize) -> Box<dyn ReplayProgress>;
+
+    /// Returns what reports that an object store is waited for. The store's client keeps it, so it cannot borrow the observer.
+    fn retry_reporter(&self) -> RetryReporter;
 }
+
+/// Reports that a request to the store at `url` has failed, and for how long it is repeated.
+pub type RetryReporter = fn(url: &str, reason: &str, patience: Duration);
 
 /// Where the bytes of a backup come from.
 #[derive(Clone, Copy, Debug)]

@@ -20,7 +20,7 @@ use crate::observer::{ArchiveNotice, ArchiveObserver, TransferKind};
 use crate::runtime::wall_time;
 use crate::shelf::Shelf;
 use crate::sink::SnapshotSink;
-use crate::store::ShelfStore;
+use crate::store::{ShelfStore, is_refused};
 
 /// A node may pause its snapshot for so long, whatever the time limit of its first word is.
 const PIECE_TIMEOUT_MIN: Duration = Duration::from_secs(30);
@@ -112,18 +112,22 @@ pub async fn prune(
         if !bases.is_empty() {
             observer.notice(ArchiveNotice::BasesKept(bases.len()));
         }
-        let mut removed = Vec::new();
+        let (mut removed, mut refusal) = (Vec::new(), None);
         for old in expired.iter().filter(|old| !bases.contains(old)) {
-            store.remove(old.name.clone()).await?;
-            removed.push(shelf.join(&old.name));
+            match store.remove(old.name.clone()).await {
+                Ok(()) => removed.push(shelf.join(&old.name)),
+                // A legal hold on one backup must not keep all the later ones.
+                Err(failure) if is_refused(&failure) => refusal = refusal.or(Some(failure)),
+                Err(failure) => return Err(failure),
+            }
         }
-        Ok(removed)
+        refusal.map_or(Ok(removed), Err)
     };
     pruned.await.map_err(|error| SaveError::NotPruned { saved: saved.path.clone(), error })
 }
 
-/// Writes the snapshot of the first endpoint that provides a whole one to `sink`, and returns that endpoint. If this fails or is
-/// cancelled, call [`SnapshotSink::abort`].
+/// Writes the snapshot of the first endpoint that provides a whole one to `sink`, and returns that endpoint. If none does, the
+/// cluster's other members are asked. If this fails or is cancelled, call [`SnapshotSink::abort`].
 ///
 /// # Errors
 /// No node provides a whole snapshot, or the sink fails.
@@ -134,33 +138,74 @@ pub async fn download(
     keyring: &Keyring,
     observer: &dyn ArchiveObserver,
 ) -> Result<Endpoint, SaveError> {
-    let (mut refusals, mut broken) = (Vec::new(), None);
+    let mut attempts = Attempts { consistency, sink, keyring, observer, refusals: Vec::new(), broken: None };
     for endpoint in &access.endpoints {
-        match tokio::time::timeout(
-            access.timeout + REFUSAL_TIME,
-            ask(access, endpoint, consistency, observer.wants_size()),
-        )
-        .await
-        {
-            Ok(Ok((body, bytes))) => {
-                let timeout = access.timeout.max(PIECE_TIMEOUT_MIN);
-                match receive(body, bytes, sink, keyring.sealer(), timeout, observer).await {
-                    Err(error @ (SaveError::Broken(_) | SaveError::Stalled(_)))
-                        if sink.start_over(observer).await? =>
-                    {
-                        broken = Some(error);
-                    }
-                    received => return received.map(|()| endpoint.clone()),
-                }
-            }
-            Ok(Err(error)) => refusals.push((endpoint.clone(), SnapshotRefusal::Client(error))),
-            Err(_) => {
-                observer.notice(ArchiveNotice::Silent { endpoint, waited: access.timeout });
-                refusals.push((endpoint.clone(), SnapshotRefusal::Timeout(access.timeout)));
+        if attempts.save_from(access, endpoint).await? {
+            return Ok(endpoint.clone());
+        }
+    }
+    // Only the endpoints that the user has named explain a failure.
+    let refusals = std::mem::take(&mut attempts.refusals);
+    let is_own_fault = |endpoint: &&Endpoint| {
+        let refusal = refusals.iter().find(|(asked, _)| asked == *endpoint);
+        refusal.is_none_or(|(_, refusal)| may_differ_elsewhere(refusal))
+    };
+    // A stale backup is meant to have the state of a certain member.
+    if let Some(endpoint) =
+        access.endpoints.iter().find(is_own_fault).filter(|_| consistency != Consistency::Stale)
+    {
+        let members = access.members_behind(endpoint).await;
+        // The last one is the member that has failed. A transfer that has broken off may well succeed again.
+        let untried = members.len().saturating_sub(attempts.broken.is_none().into());
+        for member in &members[..untried] {
+            if attempts.save_from(member, &member.endpoints[0]).await? {
+                return Ok(endpoint.clone());
             }
         }
     }
-    Err(broken.unwrap_or(SaveError::NoNode(refusals)))
+    Err(attempts.broken.unwrap_or(SaveError::NoNode(refusals)))
+}
+
+/// Returns whether a member has responded, and blames itself and not the request.
+fn may_differ_elsewhere(refusal: &SnapshotRefusal) -> bool {
+    matches!(refusal, SnapshotRefusal::Client(ClientError::Problem(problem)) if problem.status >= 500 || problem.status == 429)
+}
+
+/// The attempts of one [`download`].
+struct Attempts<'a> {
+    consistency: Consistency,
+    sink: &'a mut SnapshotSink,
+    keyring: &'a Keyring,
+    observer: &'a dyn ArchiveObserver,
+    refusals: Vec<(Endpoint, SnapshotRefusal)>,
+    /// The latest transfer that has broken off.
+    broken: Option<SaveError>,
+}
+
+impl Attempts<'_> {
+    /// Returns whether the sink has a whole snapshot, and an error if no other member can help.
+    async fn save_from(&mut self, access: &ClusterAccess, endpoint: &Endpoint) -> Result<bool, SaveError> {
+        let asking = ask(access, endpoint, self.consistency, self.observer.wants_size());
+        match tokio::time::timeout(access.timeout + REFUSAL_TIME, asking).await {
+            Ok(Ok((body, bytes))) => {
+                let timeout = access.timeout.max(PIECE_TIMEOUT_MIN);
+                match receive(body, bytes, self.sink, self.keyring.sealer(), timeout, self.observer).await {
+                    Err(error @ (SaveError::Broken(_) | SaveError::Stalled(_)))
+                        if self.sink.start_over(self.observer).await? =>
+                    {
+                        self.broken = Some(error);
+                    }
+                    received => return received.map(|()| true),
+                }
+            }
+            Ok(Err(error)) => self.refusals.push((endpoint.clone(), SnapshotRefusal::Client(error))),
+            Err(_) => {
+                self.observer.notice(ArchiveNotice::Silent { endpoint, waited: access.timeout });
+                self.refusals.push((endpoint.clone(), SnapshotRefusal::Timeout(access.timeout)));
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// Returns the snapshot, and about how many bytes it has.

@@ -14,6 +14,7 @@ use crate::file::{FileTarget, Partial, open_special};
 use crate::folder;
 use crate::observer::ArchiveObserver;
 use crate::shelf::Shelf;
+use crate::store_client::Retrying;
 
 /// The head of a snapshot, which has its time and cluster, is shorter: it lists the members.
 pub(crate) const HEAD_BYTES_MAX: usize = 17 << 20;
@@ -39,6 +40,7 @@ pub struct SnapshotStream {
 /// A snapshot on its way to an object store. The object has no name there before the check has seen all of it.
 pub struct SnapshotUpload {
     bucket: Bucket,
+    retrying: Retrying,
     /// What came before the head was complete.
     begin: Vec<u8>,
     stored_begin: Vec<u8>,
@@ -77,15 +79,21 @@ impl SnapshotSink {
     ///
     /// # Errors
     /// The folder cannot be created or written to.
-    pub fn on(shelf: &Shelf) -> Result<Self, StoreError> {
+    pub fn on(shelf: &Shelf, observer: &dyn ArchiveObserver) -> Result<Self, StoreError> {
         shelf.create()?;
         let bucket = match shelf {
             Shelf::Folder(folder) => return folder::begin(folder).map(Self::Replaces),
             Shelf::Bucket(bucket) => bucket.clone(),
         };
         let check = Check::begin(&bucket.join(""))?;
-        let upload =
-            SnapshotUpload { bucket, begin: Vec::new(), stored_begin: Vec::new(), object: None, check };
+        let upload = SnapshotUpload {
+            bucket,
+            retrying: Retrying::Patiently(observer.retry_reporter()),
+            begin: Vec::new(),
+            stored_begin: Vec::new(),
+            object: None,
+            check,
+        };
         Ok(Self::Uploads(Box::new(upload)))
     }
 
@@ -104,7 +112,7 @@ impl SnapshotSink {
             Self::Replaces(partial) => partial.clear()?,
             Self::Streams(_) => return Ok(false),
             Self::Uploads(upload) => {
-                let new = Self::on(&Shelf::Bucket(upload.bucket.clone()))?;
+                let new = Self::on(&Shelf::Bucket(upload.bucket.clone()), observer)?;
                 std::mem::replace(self, new).abort(observer).await;
             }
         }
@@ -145,7 +153,7 @@ impl SnapshotUpload {
         self.begin.extend_from_slice(bytes);
         match describe(Box::new(&self.begin[..])) {
             Ok(about) => {
-                let mut object = self.bucket.upload(&Backup::name_of(&about)).await?;
+                let mut object = self.bucket.upload(&Backup::name_of(&about), self.retrying).await?;
                 let written = object.write(&self.stored_begin).await;
                 (self.begin, self.stored_begin) = (Vec::new(), Vec::new());
                 self.object = Some(object);

@@ -14,6 +14,7 @@ use crate::bucket::Bucket;
 use crate::error::ReadError;
 use crate::file::open_input;
 use crate::observer::{ArchiveNotice, ArchiveObserver, ByteProgress, TransferKind};
+use crate::store_client::Retrying;
 
 /// Bytes of plaintext that were read.
 #[derive(Clone, Default)]
@@ -42,8 +43,8 @@ impl<F: Fn(u64)> Read for Counted<F> {
 }
 
 /// Opens a snapshot.
-pub(crate) fn open(path: &Path, keyring: &Keyring) -> Result<Box<dyn Read>, ReadError> {
-    Ok(open_with(path, keyring, None)?.0)
+pub(crate) fn open(path: &Path, keyring: &Keyring, retrying: Retrying) -> Result<Box<dyn Read>, ReadError> {
+    Ok(open_with(path, keyring, None, retrying)?.0)
 }
 
 /// Opens a snapshot that will be read to its end. The transfer lasts until the reader is dropped.
@@ -56,18 +57,19 @@ pub(crate) fn open_whole(
         Some(_) => TransferKind::Downloading,
         None => TransferKind::Reading(path),
     };
-    open_with(path, keyring, Some(observer.transfer(kind)))
+    open_with(path, keyring, Some(observer.transfer(kind)), Retrying::Patiently(observer.retry_reporter()))
 }
 
 fn open_with(
     path: &Path,
     keyring: &Keyring,
     progress: Option<Arc<dyn ByteProgress>>,
+    retrying: Retrying,
 ) -> Result<(Box<dyn Read>, BytesRead), ReadError> {
     let failed = |error| RestoreError::file(path, FileError::Io(error));
     let mut from: Box<dyn Read + Send> = match Bucket::at(path)? {
         // Weak, because the download's thread may outlive the reader.
-        Some(bucket) => Box::new(bucket.read(progress.as_ref().map(Arc::downgrade))),
+        Some(bucket) => Box::new(bucket.read(progress.as_ref().map(Arc::downgrade), retrying)),
         None => open_input(path).map_err(failed)?,
     };
     if let Some(progress) = progress {
@@ -83,8 +85,8 @@ fn open_with(
 }
 
 /// Reads the description with which a backup begins.
-pub(crate) fn about(path: &Path, keyring: &Keyring) -> Result<About, ReadError> {
-    Ok(describe(open(path, keyring)?).map_err(|error| RestoreError::file(path, error))?)
+pub(crate) fn about(path: &Path, keyring: &Keyring, retrying: Retrying) -> Result<About, ReadError> {
+    Ok(describe(open(path, keyring, retrying)?).map_err(|error| RestoreError::file(path, error))?)
 }
 
 /// Opens a snapshot that will be read to its end, and converts one in etcd's format. That needs random access, so one that is

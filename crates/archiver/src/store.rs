@@ -21,12 +21,14 @@ use crate::observer::ArchiveObserver;
 use crate::runtime::on_thread;
 use crate::shelf::Shelf;
 use crate::sink::HEAD_BYTES_MAX;
+use crate::store_client::Retrying;
 use crate::{folder, source};
 
 /// An open shelf. Use it within one runtime, to which its connections belong.
 pub struct ShelfStore<'a> {
     shelf: &'a Shelf,
     bucket: Option<OpenBucket>,
+    retrying: Retrying,
     keyring: &'a Keyring,
     observer: &'a dyn ArchiveObserver,
     /// The backups whose heads were read before the first write, and whether that failed only because there is no key at all.
@@ -46,13 +48,23 @@ impl<'a> ShelfStore<'a> {
         keyring: &'a Keyring,
         observer: &'a dyn ArchiveObserver,
     ) -> Result<Self, StoreError> {
+        Self::open_with(shelf, keyring, observer, Retrying::Patiently(observer.retry_reporter()))
+    }
+
+    pub(crate) fn open_with(
+        shelf: &'a Shelf,
+        keyring: &'a Keyring,
+        observer: &'a dyn ArchiveObserver,
+        retrying: Retrying,
+    ) -> Result<Self, StoreError> {
         let bucket = match shelf {
             Shelf::Folder(_) => None,
-            Shelf::Bucket(bucket) => Some(bucket.connect()?),
+            Shelf::Bucket(bucket) => Some(bucket.connect(retrying)?),
         };
         Ok(Self {
             shelf,
             bucket,
+            retrying,
             keyring,
             observer,
             locked: RefCell::default(),
@@ -67,6 +79,28 @@ impl<'a> ShelfStore<'a> {
         let cluster = path.rsplit('/').nth(1).unwrap_or_default();
         let locked = self.locked.borrow();
         locked.iter().rfind(|(name, _)| name.contains(cluster)).is_some_and(|(_, is_locked)| *is_locked)
+    }
+
+    /// Writes `stored`, which is `content` or its ciphertext.
+    async fn put_object(
+        &self,
+        bucket: &OpenBucket,
+        name: &str,
+        stored: Bytes,
+        content: &Bytes,
+    ) -> Result<StoredFile, StoreError> {
+        let refusal = match bucket.put(name, stored).await {
+            Err(error) if is_refusal(&error) => error,
+            written => return written,
+        };
+        // A bucket with a retention lock refuses to overwrite, so it refuses for ever a write whose response was lost.
+        let Ok(found) = bucket.get(name).await else { return Err(refusal) };
+        let file = StoredFile {
+            name: name.rsplit('/').next().unwrap_or(name).to_owned(),
+            bytes: found.len() as u64,
+            version: None,
+        };
+        if unseal(self.keyring, found).is_ok_and(|found| found == *content) { Ok(file) } else { Err(refusal) }
     }
 
     /// Reads no more of a backup than its head needs, on the connections that are open.
@@ -165,7 +199,7 @@ impl ArchiveStore for ShelfStore<'_> {
             }
             self.has_written.set(true);
             let stored = if self.keyring.is_empty() {
-                content
+                content.clone()
             } else {
                 let mut sealer = self.keyring.sealer();
                 let mut ciphertext = sealer.seal(&content);
@@ -174,7 +208,7 @@ impl ArchiveStore for ShelfStore<'_> {
             };
             let path = self.display(&name);
             Ok(match &self.bucket {
-                Some(bucket) => bucket.put(&name, stored).await?,
+                Some(bucket) => self.put_object(bucket, &name, stored, &content).await?,
                 None => on_thread(move || folder::put(&path, &stored)).await?,
             })
         })
@@ -201,10 +235,10 @@ impl ArchiveStore for ShelfStore<'_> {
     fn describe(&self, name: String) -> StoreRequest<'_, About> {
         request(async move {
             let path = self.display(&name);
-            let keyring = self.keyring.clone();
+            let (keyring, retrying) = (self.keyring.clone(), self.retrying);
             let described = match &self.bucket {
                 Some(bucket) => self.describe_object(bucket, &name).await,
-                None => on_thread(move || source::about(&path, &keyring)).await,
+                None => on_thread(move || source::about(&path, &keyring, retrying)).await,
             };
             let is_locked = matches!(&described, Err(ReadError::Backup(RestoreError::File { error, .. })) if lacks_key(error));
             if !self.has_written.get() {
@@ -216,9 +250,9 @@ impl ArchiveStore for ShelfStore<'_> {
 
     fn verify(&self, name: String) -> StoreRequest<'_, About> {
         let path = self.display(&name);
-        let keyring = self.keyring.clone();
+        let (keyring, retrying) = (self.keyring.clone(), self.retrying);
         request(on_thread(move || {
-            let verified = verify_chunks(source::open(&path, &keyring)?);
+            let verified = verify_chunks(source::open(&path, &keyring, retrying)?);
             Ok(verified.map_err(|error| RestoreError::file(&path, error))?.0)
         }))
     }
@@ -248,6 +282,16 @@ fn lacks_key(error: &FileError) -> bool {
         error.get_ref().and_then(|inner| inner.downcast_ref()),
         Some(UnsealError::NoKey | UnsealError::WrongKey)
     )
+}
+
+/// Returns whether the store has declined the request, and was not just unavailable.
+pub(crate) fn is_refused(failure: &StoreFailure) -> bool {
+    matches!(failure.cause.downcast_ref(), Some(ReadError::Store(error)) if is_refusal(error))
+}
+
+fn is_refusal(error: &StoreError) -> bool {
+    use object_store::Error::{AlreadyExists, PermissionDenied};
+    matches!(error, StoreError::Object { error, .. } if matches!(**error, PermissionDenied { .. } | AlreadyExists { .. }))
 }
 
 fn kind_of(error: &ReadError) -> StoreFailureKind {

@@ -5,7 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::{HumanBytes, ProgressBar};
-use kuberaft_archiver::{ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, TransferKind};
+use kuberaft_archiver::{
+    ArchiveNotice, ArchiveObserver, ByteProgress, ReplayProgress, RetryReporter, TransferKind,
+};
 use kuberaft_backup::{ArchiverEvent, Backup, RestoreNotice, rfc3339};
 use kuberaft_node::service::ServiceSettings;
 use kuberaft_types::Revision;
@@ -66,6 +68,12 @@ impl ArchiveObserver for StderrObserver {
                     "warning: a member's clock is {seconds} s {side} this machine's; restores by time may be refused for this period"
                 );
             }
+        }
+    }
+
+    fn retry_reporter(&self) -> RetryReporter {
+        |url, reason, patience| {
+            note!("warning: {url} is unavailable: {reason}; retrying for up to {} s", patience.as_secs());
         }
     }
 

@@ -83,7 +83,7 @@ pub(super) fn save(args: &SaveSnapshot) -> Result<(), CliError> {
         let destination = args.file.as_deref().map(Destination::of).transpose()?;
         let is_output = matches!(destination, Some(Destination::Output));
         let mut sink = match (destination, &shelf) {
-            (_, Some(shelf)) => SnapshotSink::on(shelf)?,
+            (_, Some(shelf)) => SnapshotSink::on(shelf, &StderrObserver)?,
             (Some(Destination::File(file)), None) => SnapshotSink::file(file)?,
             (Some(Destination::Output), None) => SnapshotSink::stream(Path::new("-"), Box::new(stdout()))?,
             (None, None) => return Err(CliError::Usage("pass a file, or a directory with --to".to_owned())),

@@ -1,4 +1,4 @@
-//! The archive in an object store that is full or slow, and has no `DeleteObjects`. No real server can be told to be that.
+//! The archive in an object store that is full, slow, busy or locked, and has no `DeleteObjects`. No real server can be told to be that.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::archive::start_archiver;
 use super::archive_faults::{keys, start_node};
-use crate::harness::{Cluster, Process, program, runtime, until};
+use crate::harness::{Cluster, Process, noise, program, runtime, said, until};
 
 const URL: &str = "s3://bucket/kv";
 
@@ -24,6 +24,13 @@ struct Bucket {
     parts: BTreeMap<String, Bytes>,
     quota_bytes: Option<usize>,
     latency: Duration,
+    /// So many of the next requests get 503.
+    refusals_due: usize,
+    /// The next log object of at least this size is stored, and never acknowledged.
+    swallows_bytes: Option<usize>,
+    /// Nothing can be deleted or overwritten.
+    is_locked: bool,
+    refused_deletes: usize,
     /// The longest chain of requests so far, in which each began after the one before had ended.
     round_trips: usize,
 }
@@ -45,6 +52,8 @@ impl Bucket {
             if name.strip_prefix(prefix).is_some_and(|rest| !rest.contains('/')) {
                 let size = content.len();
                 write!(text, "<Contents><Key>{name}</Key><Size>{size}</Size><LastModified>2020-02-02T00:00:00Z</LastModified></Contents>").unwrap();
+            } else if name.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/')) {
+                write!(text, "<CommonPrefixes><Prefix>{prefix}/</Prefix></CommonPrefixes>").unwrap();
             }
         }
         format!("<Result>{text}</Result>").into()
@@ -57,6 +66,14 @@ impl Bucket {
         query: &BTreeMap<String, String>,
         body: Bytes,
     ) -> Result<Bytes, StatusCode> {
+        if self.refusals_due > 0 {
+            self.refusals_due -= 1;
+            return Err(StatusCode::SERVICE_UNAVAILABLE);
+        }
+        if self.is_locked && matches!(method, "PUT" | "DELETE") && self.objects.contains_key(&name) {
+            self.refused_deletes += usize::from(method == "DELETE");
+            return Err(StatusCode::FORBIDDEN);
+        }
         let is_full = self.quota_bytes.is_some_and(|quota| self.bytes() + body.len() > quota);
         let files = if query.contains_key("uploadId") { &mut self.parts } else { &mut self.objects };
         match method {
@@ -81,9 +98,17 @@ async fn respond(
 ) -> impl IntoResponse {
     let (latency, earlier) = bucket.lock().map(|bucket| (bucket.latency, bucket.round_trips)).unwrap();
     tokio::time::sleep(latency).await;
-    let mut bucket = bucket.lock().unwrap();
-    bucket.round_trips = bucket.round_trips.max(earlier + 1);
-    ([("etag", "e")], bucket.serve(method.as_str(), uri.path().replace("/bucket/", ""), &query, body))
+    let (served, is_swallowed) = {
+        let mut bucket = bucket.lock().unwrap();
+        bucket.round_trips = bucket.round_trips.max(earlier + 1);
+        let is_swallowed =
+            bucket.swallows_bytes.take_if(|bytes| query.is_empty() && body.len() >= *bytes).is_some();
+        (bucket.serve(method.as_str(), uri.path().replace("/bucket/", ""), &query, body), is_swallowed)
+    };
+    if is_swallowed {
+        std::future::pending::<()>().await;
+    }
+    ([("etag", "e")], served)
 }
 
 struct Setting {
@@ -182,4 +207,40 @@ fn a_backup_that_the_store_refuses_does_not_end_the_advice() {
     setting.bucket.lock().unwrap().quota_bytes = None;
     assert!(save(&["--to", URL]));
     until("the advice ends", || (!is_advised()).then_some(()));
+}
+
+#[test]
+fn a_backup_and_a_restore_wait_for_a_busy_store_and_ignore_a_foreign_key() {
+    let setting = Setting::start();
+    setting.cluster.nodes[0].put("key", "v").unwrap();
+    setting.bucket.lock().unwrap().objects.insert("kv//notes.txt".into(), "x".into());
+    // The library gives up after 11 by default.
+    setting.bucket.lock().unwrap().refusals_due = 12;
+    let save = ["snapshot", "save", "--to", URL, "--keep=1", "--endpoints", &setting.cluster.addresses()[0]];
+    let (code, told) = said(&setting.command().args(save).output().unwrap());
+    assert!(code == Some(0) && told.contains("503 Service Unavailable; retrying"), "{told}");
+    setting.bucket.lock().unwrap().refusals_due = 12;
+    assert_eq!(setting.restored(), "key");
+}
+
+#[test]
+fn the_archive_goes_on_in_a_locked_bucket_that_has_lost_a_response() {
+    const BYTES: usize = 100_000;
+    let setting = Setting::start();
+    let (node, bucket) = (&setting.cluster.nodes[0], || setting.bucket.lock().unwrap());
+    bucket().is_locked = true;
+    let mut command = setting.command();
+    command.env("AWS_READ_TIMEOUT", "1s");
+    let _process = start_archiver(command, &setting.cluster, &["--to", URL, "--keep-for=7d"]);
+    let log = || std::fs::read_to_string(setting.cluster.directory.path().join("archiver.log")).unwrap();
+    until("two clean-ups are refused", || {
+        (bucket().refused_deletes > 1 && log().contains("heartbeat objects stay")).then_some(())
+    });
+    assert_eq!(log().matches("cannot remove").count(), 1, "{}", log());
+
+    bucket().swallows_bytes = Some(BYTES);
+    node.put("large", noise(1, BYTES)).unwrap();
+    until("a response is lost", || bucket().swallows_bytes.is_none().then_some(()));
+    node.put("later", "v").unwrap();
+    until("the later write is archived", || (setting.restored() == "large later").then_some(()));
 }

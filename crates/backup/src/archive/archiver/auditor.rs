@@ -32,7 +32,16 @@ const EVICTIONS_MAX: usize = 64;
 pub(super) async fn run<'a>(archiver: Archiver<'a>, current: &CurrentArchive<'a>) -> Infallible {
     for_each_archive(archiver, current, async |archive| {
         let others = OtherClusters::default();
-        Auditor { archive, scrub_credit_bytes: 0, cannot_remove: false, others, was_tight: false }.run().await
+        Auditor {
+            archive,
+            scrub_credit_bytes: 0,
+            cannot_remove: false,
+            keeps_heartbeats: false,
+            others,
+            was_tight: false,
+        }
+        .run()
+        .await
     })
     .await
 }
@@ -42,6 +51,8 @@ struct Auditor<'a, 'r> {
     scrub_credit_bytes: u64,
     /// The store has refused to remove something.
     cannot_remove: bool,
+    /// It has refused to remove a heartbeat, and that was reported.
+    keeps_heartbeats: bool,
     /// Listed only under a budget.
     others: OtherClusters<'a>,
     /// The archive has been so near its budget that a second archiver may remove states for space.
@@ -245,16 +256,15 @@ impl Auditor<'_, '_> {
 
     async fn prune(&mut self) -> Result<(), StoreFailure> {
         let Archive { reader, archiver, has_new_base, .. } = self.archive;
+        // Heartbeats are tiny, and go while they are young. A bucket with a retention lock refuses that, and so do credentials
+        // that cannot delete, which are enough to keep everything.
         let heartbeats = superseded(&reader.catalog());
-        let Some(kept) = self.kept_period() else {
-            // Credentials that cannot delete are enough to keep everything.
-            if let Err(failure) = self.remove(reader, heartbeats).await
-                && !std::mem::replace(&mut self.cannot_remove, true)
-            {
-                (archiver.report)(ArchiverEvent::HeartbeatsStay(&failure));
-            }
-            return Ok(());
-        };
+        if let Err(failure) = self.remove(reader, heartbeats).await
+            && !std::mem::replace(&mut self.keeps_heartbeats, true)
+        {
+            (archiver.report)(ArchiverEvent::HeartbeatsStay(&failure));
+        }
+        let Some(kept) = self.kept_period() else { return Ok(()) };
         if !has_new_base.take() && ArchiveBug::PrunesAfterBase.is(archiver.bug) {
             return Ok(());
         }
@@ -266,7 +276,7 @@ impl Auditor<'_, '_> {
             // What goes is the only way around the base that stays, so that is read once more. Not for each retry, though.
             items = expired(verified(reader, plan, !self.cannot_remove).await?);
         }
-        let removed = self.remove(reader, items).await.and(self.remove(reader, heartbeats).await);
+        let removed = self.remove(reader, items).await;
         self.cannot_remove = removed.is_err();
         removed
     }
