@@ -16,7 +16,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) use jws::Jws;
 pub use jwt::{JwtError, JwtSettings};
 pub use passwords::BCRYPT_COSTS;
-pub(crate) use passwords::{Busy, PasswordMatch, Passwords, is_bcrypt, source_of};
+pub(crate) use passwords::{Busy, PasswordMatch, Passwords, is_bcrypt, network_of};
 pub(crate) use service_accounts::AccountRefusal;
 pub use service_accounts::{IssuerKeys, IssuerSettings, ReviewToken, ServiceAccounts};
 pub(crate) use token::{SignedToken, TokenSigner};

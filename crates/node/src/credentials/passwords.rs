@@ -6,6 +6,10 @@
 //! The cache would let a guesser skip all that: a password that is not accepted at once is wrong. So the attempts of one address
 //! for one user form a lane, which comes before the cache. A miss keeps the lane until bcrypt has run, even if its client has
 //! left, and after a wrong password the lane bypasses the cache. Other users at the same address are not held up.
+//!
+//! In IPv6, a /64 may be one host that chooses its addresses, or all the pods of a Kubernetes node. So each address has its own
+//! lanes, and the whole network shares its turn at the hasher and its places in the queue. A new lane needs such a place before
+//! it reaches the cache, so inventing addresses does not make guessing faster.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
@@ -95,8 +99,8 @@ pub(crate) fn is_bcrypt(hash: &[u8]) -> bool {
     parts.is_some_and(|parts| BCRYPT_COSTS.contains(&parts.get_cost()))
 }
 
-/// What counts as one client's address. A host chooses the lower half of an IPv6 address by itself.
-pub(crate) fn source_of(address: IpAddr) -> IpAddr {
+/// Returns the part of an address that a host cannot choose by itself.
+pub(crate) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address @ IpAddr::V4(_) => address,
@@ -145,7 +149,7 @@ impl Passwords {
         let verifying = async {
             let lane = self.lanes.of(key.clone()).lock_owned().await;
             let is_proven = self.proven.contains(&key);
-            let holder = Holder::Address(source);
+            let holder = Holder::Address(source.map(network_of));
             let place =
                 if is_proven { None } else { Some(self.checks.acquire(&holder, 1, deadline).await.ok()?) };
             if !*lane && let Some(found) = self.cached(password, &hashes) {
@@ -189,7 +193,7 @@ impl Passwords {
     }
 
     async fn check(self: Arc<Self>, Miss { key, password, hashes, mut lane, place, verdict, payer }: Miss) {
-        let source_turn = self.sources.of(key.0).lock_owned().await;
+        let source_turn = self.sources.of(key.0.map(network_of)).lock_owned().await;
         let hasher = self.hasher.lock().await;
         let started = Instant::now();
         // The pods of one application all log in at once, and the first has filled the cache by now.

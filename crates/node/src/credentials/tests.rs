@@ -245,28 +245,40 @@ async fn a_guesser_that_does_not_wait_cannot_tell_the_right_password() {
         (passwords.hash(&right, deadline).await.unwrap(), passwords.hash(&right, deadline).await.unwrap());
     let attempt = async |from: &str, password, hash| {
         passwords
-            .verify(
-                (Some(source_of(from.parse().unwrap())), Payer::default()),
-                (password, Some(hash)),
-                &false.into(),
-                deadline,
-            )
+            .verify((from.parse().ok(), Payer::default()), (password, Some(hash)), &false.into(), deadline)
             .await
             .unwrap()
     };
     assert_eq!(attempt("fd00::1", &right, &alice).now_or_never(), Some(true));
     assert_eq!(attempt("fd00::1", &wrong, &alice).now_or_never(), None);
-    assert_eq!(attempt("fd00::2", &right, &alice).now_or_never(), None, "the same host");
+    assert_eq!(attempt("fd00::1", &right, &alice).now_or_never(), None, "the same address");
+    assert_eq!(attempt("fd00::2", &right, &alice).now_or_never(), Some(true), "another pod of the node");
     assert_eq!(attempt("fd00::1", &right, &bob).now_or_never(), Some(true), "another user");
     assert_eq!(attempt("fd01::1", &right, &alice).now_or_never(), Some(true), "another host");
     let has_missed = false.into();
-    let source = Some(source_of("fd00::1".parse().unwrap()));
+    let source = "fd00::1".parse().ok();
     assert_eq!(
         passwords.verify((source, Payer::default()), (&right, Some(&alice)), &has_missed, deadline).await,
         Ok(true)
     );
     assert!(has_missed.into_inner(), "after a wrong password, the right one goes through bcrypt, too");
     assert_eq!(attempt("fd00::1", &right, &alice).now_or_never(), Some(true));
+}
+
+#[tokio::test]
+async fn a_guesser_gains_nothing_from_the_addresses_of_its_network() {
+    let (passwords, deadline) = (hasher(b"seed"), Instant::now() + Duration::from_hours(1));
+    let [right, wrong] = ["right", "wrong"].map(Password::new);
+    let hash = passwords.hash(&right, deadline).await.unwrap();
+    let attempt = async |from: String, password| {
+        let client = (from.parse().ok(), Payer::default());
+        passwords.verify(client, (password, Some(&hash)), &false.into(), deadline).await.unwrap()
+    };
+    for host in 1..100 {
+        assert_eq!(attempt(format!("fd00::{host}"), &wrong).now_or_never(), None);
+    }
+    assert_eq!(attempt("fd00::100".into(), &right).now_or_never(), None);
+    assert_eq!(attempt("fd01::1".into(), &right).now_or_never(), Some(true), "another network");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use kuberaft_types::LogIndex;
 use kuberaft_types::internal::shown_name;
 
 use super::{ErrorCode, RequestError};
-use crate::credentials::source_of;
+use crate::credentials::network_of;
 use crate::ledger::{ConnectionAccount, Holder};
 use crate::traffic::RequestTrace;
 
@@ -181,7 +181,7 @@ impl Permit {
 
     /// Its address, as far as a client cannot choose it.
     pub(super) fn network(&self) -> Option<IpAddr> {
-        self.address.map(|address| source_of(address.ip()))
+        self.address.map(|address| network_of(address.ip()))
     }
 
     /// Who is charged for what the request holds.

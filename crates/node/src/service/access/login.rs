@@ -256,7 +256,8 @@ impl AccessOps {
         let checking = async {
             let hash = hash.map(|hash| hash.ok_or(AccessError::NoPassword)).transpose()?;
             let hashes = (hash, user.and_then(User::previous_hash));
-            let client = (permit.network(), self.meters.payer(permit));
+            let client =
+                (permit.address().map(|address| address.ip().to_canonical()), self.meters.payer(permit));
             match self.auth.passwords.find(client, password, hashes, &attempt.has_missed, deadline).await {
                 Ok(Some(PasswordMatch::Current)) => Ok(access.revision()),
                 Ok(Some(PasswordMatch::Previous)) => {
