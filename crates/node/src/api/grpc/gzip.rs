@@ -8,6 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use flate2::bufread::GzDecoder;
 use futures_util::{StreamExt, stream};
 use tonic::Status;
+use tonic::metadata::MetadataValue;
 
 use super::{Call, PREFIX_BYTES, SMALL_BYTES, STREAMED_BYTES_MAX};
 use crate::api::request::body::{Framing, ReceivedBody};
@@ -20,6 +21,20 @@ const MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 pub(super) fn is_announced(headers: &HeaderMap) -> bool {
     headers.get("grpc-encoding").is_some_and(|encoding| encoding == "gzip")
+}
+
+/// Refuses a call that announces another compression, and tells its client which one to use, as gRPC's specification asks.
+pub(super) fn check_announced(headers: &HeaderMap) -> Result<(), Status> {
+    match headers.get("grpc-encoding") {
+        Some(encoding) if encoding != "gzip" && encoding != "identity" => Err(unsupported()),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn unsupported() -> Status {
+    let mut status = Status::unimplemented("the only compression that is supported is gzip");
+    status.metadata_mut().insert("grpc-accept-encoding", MetadataValue::from_static("gzip,identity"));
+    status
 }
 
 /// Returns the size that a whole, framed message claims to have once expanded, if it is gzip.

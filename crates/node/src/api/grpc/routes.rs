@@ -115,6 +115,7 @@ impl GrpcRoutes {
         trace: &RequestTrace,
         arrived: Instant,
     ) -> Result<Call, Status> {
+        gzip::check_announced(&head.headers)?;
         let terms = CallTerms::of_metadata(&self.service, operation.kind, &head.headers, arrived)?;
         let admitted = admit(&self.service, operation, ("", head), terms, trace).await;
         let mut call = admitted.map_err(|error| terms.explain(error.into()))?;

@@ -37,7 +37,7 @@ pub(super) fn decode_txn(body: Bytes, request_bytes_max: usize) -> Result<TxnReq
 fn only_message(mut body: Bytes) -> Result<Bytes, Status> {
     match (body.try_get_u8(), body.try_get_u32()) {
         (Ok(0), Ok(bytes)) if bytes as usize == body.len() => Ok(body),
-        (Ok(1), _) => Err(Status::unimplemented("the only compression that is supported is gzip")),
+        (Ok(1), _) => Err(super::gzip::unsupported()),
         _ => Err(Status::internal("the request must be exactly one complete message")),
     }
 }

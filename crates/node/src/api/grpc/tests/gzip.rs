@@ -26,9 +26,13 @@ fn gzipped(message: &impl Message) -> Vec<u8> {
 
 /// Returns the status of a call, and what it has responded.
 async fn call(channel: &Channel, method: &str, body: Vec<u8>) -> (Status, Bytes) {
+    call_with("gzip", channel, method, body).await
+}
+
+async fn call_with(encoding: &str, channel: &Channel, method: &str, body: Vec<u8>) -> (Status, Bytes) {
     let request = Request::post(format!("/etcdserverpb.{method}"))
         .header("content-type", "application/grpc")
-        .header("grpc-encoding", "gzip");
+        .header("grpc-encoding", encoding);
     let request = request.body(tonic::body::Body::new(Full::new(Bytes::from(body)))).unwrap();
     let (head, body) = channel.clone().oneshot(request).await.unwrap().into_parts();
     let body = body.collect().await.unwrap();
@@ -71,4 +75,14 @@ async fn the_messages_of_a_stream_are_expanded_one_by_one() {
     let create = WatchCreateRequest { key: vec![b'x'; 100_000].into(), ..WatchCreateRequest::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     assert_eq!(call(&channel, "Watch/Watch", gzipped(&create)).await.0.code(), Code::OutOfRange);
+}
+
+#[tokio::test]
+async fn another_compression_is_unimplemented_and_the_response_names_gzip() {
+    let (_server, channel) = start().await;
+    for method in ["KV/Range", "Watch/Watch", "Lease/LeaseKeepAlive"] {
+        let (status, _) = call_with("snappy", &channel, method, vec![1, 0, 0, 0, 1, 0]).await;
+        assert_eq!(status.code(), Code::Unimplemented, "{method}");
+        assert_eq!(status.metadata().get("grpc-accept-encoding").unwrap(), "gzip,identity", "{method}");
+    }
 }
