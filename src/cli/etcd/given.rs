@@ -48,7 +48,9 @@ impl EtcdFlag {
         let argument = Arg::new(self.name).long(self.name).value_parser(value_parser!(OsString));
         let argument = match self.support {
             Support::Applied(value_name, help) => argument.value_name(value_name).help(help),
-            Support::Noticed(why) => argument.help(why).help_heading("Accepted without effect"),
+            Support::Noticed(why) | Support::Unmet(why) => {
+                argument.help(why).help_heading("Accepted without effect")
+            }
             Support::Refused(_, why) | Support::RefusedUnless(_, why) => {
                 argument.help(why).help_heading("Rejected, unless the value matches kuberaft's behavior")
             }
@@ -189,7 +191,11 @@ impl GivenFlags {
             let Some(given) = self.get(flag.name) else { continue };
             let (is_accepted, why) = match flag.support {
                 Support::Applied(..) => continue,
-                Support::Noticed(why) => (true, why),
+                Support::Unmet(why) if given.text() != "false" => {
+                    notices.warnings.push(format!("{} has no effect: {why}", given.origin));
+                    continue;
+                }
+                Support::Noticed(why) | Support::Unmet(why) => (true, why),
                 Support::Refused(values, why) => (values.contains(&given.text().as_str()), why),
                 Support::RefusedUnless(is_met, why) => (is_met(&given.text(), self), why),
             };

@@ -10,6 +10,8 @@ pub(super) enum Support {
     Applied(&'static str, &'static str),
     /// It cannot matter here, for this reason, which is logged.
     Noticed(&'static str),
+    /// It asks for something that a node does not do, and etcd 3.7 starts with it. Unless it is `false`, that is a warning.
+    Unmet(&'static str),
     /// It is refused for this reason, unless its value is one of these, which ask for nothing more than a node does anyway.
     Refused(&'static [&'static str], &'static str),
     /// As [`Support::Refused`], with a function that says whether the value asks for nothing more.
@@ -47,6 +49,10 @@ const fn applied(name: &'static str, value_name: &'static str, help: &'static st
 
 const fn noticed(name: &'static str, why: &'static str) -> EtcdFlag {
     flag(name, Support::Noticed(why))
+}
+
+const fn unmet(name: &'static str, why: &'static str) -> EtcdFlag {
+    flag(name, Support::Unmet(why))
 }
 
 const fn refused(name: &'static str, why: &'static str) -> EtcdFlag {
@@ -217,7 +223,7 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
     applied("warning-unary-request-duration", "DURATION", "Log requests that take at least this long")
         .formerly("experimental-warning-unary-request-duration"),
     applied("log-outputs", "OUTPUT,…", "stdout, stderr, and files to append the log to; default and systemd/journal mean stderr"),
-    refused_if_true("enable-log-rotation", NO_ROTATION),
+    unmet("enable-log-rotation", NO_ROTATION).boolean(),
     noticed("log-rotation-config-json", NO_ROTATION),
     noticed("logger", "there is one logger"),
     noticed("warning-apply-duration", "slow requests are logged as a whole; see --warning-unary-request-duration")
@@ -236,8 +242,8 @@ pub(super) const FLAGS: &[EtcdFlag] = &[
         .formerly("experimental-distributed-tracing-service-name"),
 
     // Left over from etcd 2 and before.
-    refused_if_true("enable-v2", NO_V2),
-    refused("experimental-enable-v2v3", NO_V2),
+    unmet("enable-v2", NO_V2).boolean(),
+    unmet("experimental-enable-v2v3", NO_V2),
     noticed("v2-deprecation", NO_V2),
     refused_except("proxy", &["off"], NO_PROXY),
     noticed("proxy-dial-timeout", NO_PROXY),

@@ -261,6 +261,7 @@ fn the_manual_has_the_table_of_flags() {
     let describe = |flag: &EtcdFlag| match flag.support {
         Support::Applied(_, help) => ("applied", help),
         Support::Noticed(why) => ("no effect", why),
+        Support::Unmet(why) => ("no effect, with a warning", why),
         Support::Refused(_, why) | Support::RefusedUnless(_, why) => ("refused", why),
     };
     // Neighbours with the same treatment and text share a row.

@@ -40,10 +40,10 @@ fn a_trusted_authority_alone_demands_client_certificates() {
 fn a_variable_of_etcd_that_cannot_be_honoured_ends_the_start() {
     let mut cluster = Cluster::prepare(1, &[]);
     let node = &mut cluster.nodes[0];
-    as_etcd(node, "ETCD_DISCOVERY_SRV=example.test ETCD_ENABLE_V2=true", "");
+    as_etcd(node, "ETCD_DISCOVERY_SRV=example.test ETCD_MEMORY_MLOCK=true", "");
     node.start();
     assert_eq!(node.ended().code(), Some(2));
-    for variable in ["ETCD_DISCOVERY_SRV", "ETCD_ENABLE_V2"] {
+    for variable in ["ETCD_DISCOVERY_SRV", "ETCD_MEMORY_MLOCK"] {
         assert!(node.log().contains(&format!("{variable} is not supported")), "{}", node.log());
     }
     assert!(!node.data().exists());
