@@ -15,7 +15,9 @@ use kuberaft_types::{Instant, LogIndex, NodeId};
 use super::peers::Peers;
 use super::sparing::Sacrifice;
 use super::state_repair::StateRepair;
-use super::timers::{COMMIT_PATIENCE, NO_ROOM_AFTER, REFUSAL_VALID_FOR, ROOM_INTERVAL, Timer};
+use super::timers::{
+    COMMIT_PATIENCE, NO_ROOM_AFTER, REFUSAL_VALID_FOR, ROOM_INTERVAL, STILL_NO_ROOM_AFTER, Timer,
+};
 use super::{Action, DiskBudget, Ending, Errand, RepairGuard, RepairNews, RoomMeasure, Step};
 use crate::health::{Condition, FindingCode};
 
@@ -130,10 +132,15 @@ impl Shortage {
     ) {
         self.observe(step);
         let (now, replica) = (step.now, step.replica);
+        let is_state_gone =
+            repair.is_stateless() && self.measure.as_ref().is_some_and(|measure| measure.state_bytes == 0);
+        let patience = if is_state_gone { STILL_NO_ROOM_AFTER } else { NO_ROOM_AFTER };
         self.news.lacks_room =
-            self.repairs && self.refusals.is_some_and(|(first, _)| now.since(first) >= NO_ROOM_AFTER);
+            self.repairs && self.refusals.is_some_and(|(first, _)| now.since(first) >= patience);
         let is_resting = step.timers.is_pending(Timer::Room, now);
-        if !(self.news.lacks_room || replica.is_space_low) {
+        // The log that it has dropped before a restart may have ended the low disk, and still not have made enough room.
+        let is_refusing = repair.is_stateless() && self.refusals.is_some();
+        if !(self.news.lacks_room || replica.is_space_low || is_refusing) {
             self.measure = None;
         } else if !is_resting && !std::mem::replace(&mut self.is_measuring, true) {
             step.start(Errand::MeasureRoom);

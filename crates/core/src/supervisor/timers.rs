@@ -48,6 +48,8 @@ pub(super) const REREAD_INTERVAL: Duration = millis(2_000);
 pub(super) const REPLAY_PATIENCE: Duration = millis(5_000);
 /// Snapshots must have been refused, and nothing applied, for this long. Space is often short only for a moment.
 pub(super) const NO_ROOM_AFTER: Duration = millis(10_000);
+/// The same once the state is gone. Only entries that a majority has stored are at stake then, and each restart waits anew.
+pub(super) const STILL_NO_ROOM_AFTER: Duration = millis(2_000);
 /// Longer than the leader's pause between two attempts.
 pub(super) const REFUSAL_VALID_FOR: Duration = millis(15_000);
 /// Entries that are uncommitted for so long wait for the followers with low disks, if there are any.

@@ -91,6 +91,9 @@ pub(super) enum Blow {
     Grant,
     PausedHost,
     LeaseCheck,
+    /// A member is crashed after each of its next attempts to drop its log, so many times.
+    #[cfg(test)]
+    InterruptedClearings(u32),
 }
 
 impl Blow {
@@ -142,6 +145,8 @@ impl MixedPhase<'_> {
             (Blow::Everywhere(illness), _) => {
                 self.nodes().for_each(|node| self.afflict(node, illness, self.until));
             }
+            #[cfg(test)]
+            (Blow::InterruptedClearings(count), _) => self.crashes_due = count,
             (Blow::Overwrite, Some(leader)) => {
                 let (key, value) = cold(0);
                 let target = CompareTarget::Value(value.into());

@@ -68,7 +68,9 @@ impl MixedPhase<'_> {
         let drops = self.cluster.repairs.counts.get("log dropped").copied().unwrap_or(0);
         let has_dropped = std::mem::replace(&mut self.log_drops, drops) < drops;
         let small = self.nodes().find(|node| self.has_small_disk(*node));
-        if let Some(node) = small.filter(|_| has_dropped && self.random.chance(500)) {
+        if let Some(node) = small.filter(|_| has_dropped && (self.crashes_due > 0 || self.random.chance(500)))
+        {
+            self.crashes_due = self.crashes_due.saturating_sub(1);
             self.cluster.repairs.count("crash after a dropped log", 1);
             self.take_down(node, Some(1));
         }

@@ -95,6 +95,8 @@ pub(super) struct MixedPhase<'a> {
     upgraded_at: Option<Instant>,
     /// How often a member without a state had dropped its log at the last tick.
     log_drops: u64,
+    /// How many of the next ones are certain to be interrupted.
+    crashes_due: u32,
     ticks: usize,
 }
 
@@ -164,6 +166,7 @@ impl<'a> MixedPhase<'a> {
             seen_at: vec![onset; nodes],
             upgraded_at: None,
             log_drops: 0,
+            crashes_due: 0,
             ticks: 0,
         }
     }

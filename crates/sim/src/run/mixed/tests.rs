@@ -224,6 +224,19 @@ fn a_member_without_a_state_keeps_its_log_until_the_member_that_has_missed_it_is
     assert!(counts.contains_key("log dropped"), "{counts:?}");
 }
 
+/// Segments are deleted one at a time, so each crash leaves most of them. Each start must soon go on with the rest.
+#[test]
+fn a_member_without_a_state_is_repaired_in_time_although_it_crashes_whenever_it_drops_its_log() {
+    const CRASHES: u32 = 10;
+    let blows = [
+        (0, Blow::InterruptedClearings(CRASHES)),
+        (0, Blow::At(2, Trouble::SmallDiskAndState)),
+        (1, Blow::At(1, Trouble::Down)),
+    ];
+    let counts = bear_in(1..2, &blows);
+    assert!(counts.get("crash after a dropped log") >= Some(&CRASHES.into()), "{counts:?}");
+}
+
 #[test]
 fn snapshots_that_cannot_be_read_stop_at_the_daily_limit_and_the_last_one_is_used_later() {
     let counts = bear(&[(0, Blow::At(2, Trouble::Errors(Failing::StateReads, 60)))]);
