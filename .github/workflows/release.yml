@@ -60,13 +60,11 @@ jobs:
         env:
           KUBERAFT_REVISION: ${{ github.sha }}
         run: |
-          # As in the Dockerfile: kernels for 64-bit Arm have pages of up to 64 KiB.
-          if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi
           AUDITABLE=$(sed -n 's/^auditable=//p' scripts/build-for)
           export AUDITABLE
           rustup component add llvm-tools
           docker run --rm --volume "$PWD:/src" --workdir /src --volume "$(rustc --print sysroot):/opt/rust:ro" \
-            --env AUDITABLE --env KUBERAFT_REVISION --env JEMALLOC_SYS_WITH_LG_PAGE almalinux:9 bash -ec '
+            --env AUDITABLE --env KUBERAFT_REVISION almalinux:9 bash -ec '
               dnf install --assumeyes diffutils findutils gcc make
               PATH=/opt/rust/bin:$PATH
               cargo install --debug --locked --root /usr/local "$AUDITABLE"
