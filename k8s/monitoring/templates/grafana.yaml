@@ -74,7 +74,7 @@ spec:
           resources:
             requests: { cpu: 50m, memory: 192Mi }
           securityContext:
-            {{- include "monitoring.securityContext" 472 | nindent 12 }}
+            {{- include "monitoring.securityContext" (dict "root" $ "user" 472) | nindent 12 }}
           volumeMounts:
             - { name: files, mountPath: /etc/grafana/provisioning/datasources/datasources.yaml, subPath: datasources.yaml }
             - { name: files, mountPath: /etc/grafana/provisioning/dashboards/dashboards.yaml, subPath: dashboards.yaml }

@@ -88,7 +88,7 @@ spec:
           resources:
             requests: { cpu: 50m, memory: 128Mi }
           securityContext:
-            {{- include "monitoring.securityContext" 65534 | nindent 12 }}
+            {{- include "monitoring.securityContext" (dict "root" $ "user" 65534) | nindent 12 }}
           volumeMounts:
             - { name: files, mountPath: /etc/prometheus }
             - { name: data, mountPath: /prometheus }

@@ -432,6 +432,7 @@ def check_network_policy(name, documents):
             if labels["app.kubernetes.io/component"] not in ("bind", "restore")]
     recover = read(os.path.join(ROOT, "docs", "repair/recovery.md")).partition("# recover.yaml")[2].partition("```")[0]
     recover = next(yaml.safe_load_all(textwrap.dedent("  " + recover)))
+    assert not {"runAsUser", "runAsGroup", "fsGroup"} & set(recover["spec"]["securityContext"]), "OpenShift refuses fixed IDs"
     # For another release than that of the page.
     names = documents["StatefulSet *"]["spec"]["selector"]["matchLabels"]
     pods.append(("Pod of recover", {**names, **{key: value for key, value in recover["metadata"]["labels"].items()
