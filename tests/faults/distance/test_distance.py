@@ -3,6 +3,7 @@
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -50,9 +51,10 @@ def test_links(t: Trial) -> None:
     assert 2 < mbit_per_s <= 4 * 4
 
 
-def gap_of_lossy_leader(cluster: Cluster) -> float:
+def gap_of_lossy_leader(cluster: Cluster, load: str) -> float:
     sick = cluster.leader()
-    with cluster.writing([member for member in range(3) if member != sick]) as served:
+    healthy = [member for member in range(3) if member != sick]
+    with (cluster.writing(healthy) if load == "open" else cluster.taking_turns(healthy)) as served:
         time.sleep(SETTLE_S)
         if cluster.leader() != sick:
             raise Failed("the leader changed before the fault")
@@ -65,16 +67,19 @@ def gap_of_lossy_leader(cluster: Cluster) -> float:
     return longest_gap_s(served, began, ended)
 
 
-@pytest.mark.parametrize("round_trip,congestion", cases("heavy_loss", *((ms, cc) for ms in ("0ms", "40ms") for cc in CONGESTION)))
-def test_heavy_loss(t: Trial, round_trip: str, congestion: str) -> None:
-    """The leader alone loses a quarter of its packets: in nine of ten trials, the others serve writes with gaps of at most 5 s"""
+HEAVY = [(load, round_trip, congestion) for load in ("open", "turns") for round_trip in ("0ms", "40ms") for congestion in CONGESTION]
+
+
+@pytest.mark.parametrize("load,round_trip,congestion", cases("heavy_loss", *HEAVY))
+def test_heavy_loss(t: Trial, load: str, round_trip: str, congestion: str) -> None:
+    """The leader alone loses a quarter of its packets: in nine of ten trials, the others serve with gaps of at most 5 s"""
     gaps_s: list[float] = []
     for first in range(0, TRIALS, SIDE_BY_SIDE):
         t.stop_all()
         seeds = range(first, first + SIDE_BY_SIDE)
         clusters = [t.start("etcd", int(round_trip.removesuffix("ms")), congestion, seed=seed) for seed in seeds]
         with ThreadPoolExecutor(SIDE_BY_SIDE) as pool:
-            gaps_s += pool.map(gap_of_lossy_leader, clusters)
+            gaps_s += pool.map(partial(gap_of_lossy_leader, load=load), clusters)
         for seed, cluster in zip(seeds, clusters, strict=True):
             print(f"trial {seed}: gap {gaps_s[seed]:4.1f} s; elections: {cluster.elections()}")
     if sum(gap_s > GAP_S_MAX for gap_s in gaps_s) > TRIALS // 10:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +31,8 @@ TIMINGS = {
 SLOW = {"slow_cpu", "slow_disk", "slow_network"}
 WRITE_PAUSE_S = 0.1
 WRITE_TIMEOUT_S = 5
+TURN_PAUSE_S = 0.2
+TURN_TIMEOUT_S = 2
 
 
 @dataclass
@@ -86,6 +88,24 @@ class Cluster:
         threads = len(members) * round(WRITE_TIMEOUT_S / WRITE_PAUSE_S + 1)
         with ThreadPoolExecutor(threads) as pool, repeating(lambda: pool.map(write, members), WRITE_PAUSE_S):
             until("a write succeeds", lambda: served, self.patience_s)
+            yield served
+
+    @contextlib.contextmanager
+    def taking_turns(self, members: list[int]) -> Iterator[list[float]]:
+        """Gives the times at which `members` served a request. Every member has one client, which writes and reads in turn."""
+        served: list[float] = []
+
+        def work(member: int) -> None:
+            for path, fields in (("put", {"value": os.urandom(2048)}), ("range", {})):
+                body = etcd_json(key=b"probe", **fields)
+                response = request(self.system.clients[member], "POST", f"/v3/kv/{path}", body, timeout_s=TURN_TIMEOUT_S)
+                if response.status == 200 and member in members:
+                    served.append(time.monotonic())
+
+        with contextlib.ExitStack() as clients:
+            for member in range(self.system.count):
+                clients.enter_context(repeating(partial(work, member), TURN_PAUSE_S))
+            until("a request succeeds", lambda: served, self.patience_s)
             yield served
 
     @contextlib.contextmanager
