@@ -92,15 +92,17 @@ class Cluster:
 
     @contextlib.contextmanager
     def taking_turns(self, members: list[int]) -> Iterator[list[float]]:
-        """Gives the times at which `members` served a request. Every member has one client, which writes and reads in turn."""
+        """Gives the times at which `members` served a write and a read. Every member has one client, which waits for each."""
         served: list[float] = []
 
+        def call(member: int, method: str, **fields: bytes) -> bool:
+            body = etcd_json(key=b"probe", **fields)
+            return request(self.system.clients[member], "POST", f"/v3/kv/{method}", body, timeout_s=TURN_TIMEOUT_S).status == 200
+
         def work(member: int) -> None:
-            for path, fields in (("put", {"value": os.urandom(2048)}), ("range", {})):
-                body = etcd_json(key=b"probe", **fields)
-                response = request(self.system.clients[member], "POST", f"/v3/kv/{path}", body, timeout_s=TURN_TIMEOUT_S)
-                if response.status == 200 and member in members:
-                    served.append(time.monotonic())
+            # A read alone would hide that no write gets through.
+            if call(member, "put", value=os.urandom(2048)) and call(member, "range") and member in members:
+                served.append(time.monotonic())
 
         with contextlib.ExitStack() as clients:
             for member in range(self.system.count):

@@ -259,6 +259,7 @@ impl HealthMonitor {
     fn judge_leader(&mut self, input: &MonitorInput<'_>, own: &mut Vitals) -> Option<NodeId> {
         let (now, own_id, patience) = (input.now, self.id, self.ousting.patience);
         let delay = |peer: &PeerWatch| Duration::from_millis(peer.delay_ms(now, own_id).into());
+        let is_lossy = |id| self.traffic.get(&id).is_some_and(|link| link.is_lossy(now, patience));
         let link = |leader| {
             let peer = self.peers.get(&leader)?;
             // While this process stood still, the leader was not to blame.
@@ -272,14 +273,14 @@ impl HealthMonitor {
                 .map_or(KEPT_FOR, |link| Duration::from_millis(link.delay_ms.into()));
             let delivers_bulk =
                 self.traffic.get(&leader).is_some_and(|link| link.delivers_bulk(now, patience));
-            Some(LeaderLink { delay: incoming.max(outgoing), delivers_bulk })
+            Some(LeaderLink { delay: incoming.max(outgoing), delivers_bulk, is_lossy: is_lossy(leader) })
         };
         own.given_up = self.ousting.judge(input, link);
         // Where all links are bad, another leader would do no better.
         let agrees = |id, leader| {
-            self.peers
-                .get(&id)
-                .is_some_and(|peer| peer.heard.vitals.given_up == Some(leader) && delay(peer) < patience / 3)
+            self.peers.get(&id).is_some_and(|peer| {
+                peer.heard.vitals.given_up == Some(leader) && delay(peer) < patience / 3 && !is_lossy(id)
+            })
         };
         self.ousting.decide(input, own_id, agrees)
     }

@@ -25,6 +25,8 @@ pub(super) struct LeaderLink {
     pub(super) delay: Duration,
     /// The delay is a queue of entries that moves.
     pub(super) delivers_bulk: bool,
+    /// The kernel says that it loses many packets.
+    pub(super) is_lossy: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -71,7 +73,11 @@ impl OustingPolicy {
         // Without any vitals, a leader that is heard may be of a release that sends none.
         let is_late = link_to(leader)
             .map_or(input.leader.is_none(), |link| link.delay >= self.patience && !link.delivers_bulk);
-        if is_late && is_unserved && self.paused_until <= now {
+        // Such a link has good moments, in which the probe succeeds although a client's larger requests do not. The kernel's
+        // word also rules out a late task or a pause, so there is no need to wait as long.
+        let is_losing = link_to(leader)
+            .is_some_and(|link| link.is_lossy && link.delay >= self.patience / 3 && !link.delivers_bulk);
+        if ((is_late && is_unserved) || is_losing) && self.paused_until <= now {
             self.given_up = Some(Verdict { leader, until: now.after(self.patience * VERDICT_PATIENCES) });
         }
         self.given_up.map(|verdict| verdict.leader)

@@ -40,12 +40,14 @@ struct Faults {
     has_no_leader: bool,
     /// What the kernel says of its connections, after a second.
     tcp: Option<TcpSample>,
+    /// That holds only for the connection to this member.
+    tcp_peer: Option<u64>,
 }
 
 impl Faults {
-    fn traffic(self, now: Instant) -> LinkTraffic {
+    fn traffic(self, now: Instant, peer: u64) -> LinkTraffic {
         let seconds = u32::try_from(now.0 / 1_000_000).unwrap();
-        let outgoing = self.tcp.map(|tcp| TcpSample {
+        let outgoing = self.tcp.filter(|_| self.tcp_peer.is_none_or(|id| id == peer)).map(|tcp| TcpSample {
             sent_segments: tcp.sent_segments * seconds,
             resent_segments: tcp.resent_segments * seconds,
             ..tcp
@@ -157,7 +159,7 @@ impl Trio {
             low_disks: &[].into(),
             first_entry: kuberaft_types::LogIndex(1),
             heard: &own.heard,
-            traffic: &(0..3).map(|id| (NodeId(id), faults.traffic(now))).collect(),
+            traffic: &(0..3).map(|id| (NodeId(id), faults.traffic(now, id))).collect(),
         });
         own.was_unfit |= own.remedies.unfit.is_some();
         own.has_ousted |= own.remedies.ousted.is_some();
@@ -402,6 +404,24 @@ fn a_late_leader_is_not_ousted_if_it_serves_or_if_no_other_would_do_better() {
         [trio.members[1].faults, trio.members[2].faults] = followers;
         trio.pass(7);
         assert_eq!(trio.have_ousted(), [false; 3], "{case}");
+    }
+}
+
+#[test]
+fn followers_oust_a_late_leader_that_still_serves_the_probe_if_its_links_alone_lose_many_packets() {
+    let lossy = TcpSample { sent_segments: 20, resent_segments: 8, ..TcpSample::default() };
+    for (case, tcp, tcp_peer, delay, is_ousted) in [
+        ("its links lose packets", lossy, Some(0), ms(700), true),
+        ("they lose few", TcpSample { sent_segments: 200, ..lossy }, Some(0), ms(700), false),
+        ("the losses cause little delay", lossy, Some(0), ms(200), false),
+        ("all links lose packets", lossy, None, ms(700), false),
+    ] {
+        let mut trio = Trio::new(0);
+        trio.set_all(Faults { tcp: Some(tcp), tcp_peer, ..Faults::default() });
+        trio.pass(2);
+        trio.members[0].faults.delay = delay;
+        trio.pass(3);
+        assert_eq!(trio.have_ousted(), [false, is_ousted, is_ousted], "{case}");
     }
 }
 
