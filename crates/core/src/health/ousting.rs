@@ -41,6 +41,8 @@ pub(super) struct OustingPolicy {
     latest_leader: Option<(NodeId, Term)>,
     given_up: Option<Verdict>,
     ousted: Option<Verdict>,
+    /// The leader was ousted, and has won the election that followed.
+    has_returned: bool,
     paused_until: Instant,
 }
 
@@ -48,7 +50,14 @@ impl OustingPolicy {
     pub(super) fn new(settings: &Settings) -> Self {
         // Whoever has lengthened the election timeout wants a leader to survive long pauses.
         let patience = PATIENCE_MIN.max(settings.election_timeout * 3 / 2);
-        Self { patience, latest_leader: None, given_up: None, ousted: None, paused_until: Instant(0) }
+        Self {
+            patience,
+            latest_leader: None,
+            given_up: None,
+            ousted: None,
+            has_returned: false,
+            paused_until: Instant(0),
+        }
     }
 
     /// Returns the leader that this member has given up. `link_to` returns `None` for a member whose vitals are missing.
@@ -62,6 +71,12 @@ impl OustingPolicy {
         if current.is_some() && current != self.latest_leader {
             // What was measured before an election says nothing against its winner, even if that has led before.
             self.latest_leader = current;
+            // It has the longest log, so it may win once by chance. Only a second time shows that no other member can.
+            let is_back = self.ousted.is_some_and(|verdict| input.leader == Some(verdict.leader));
+            if is_back && !self.has_returned {
+                self.ousted = None;
+            }
+            self.has_returned = is_back;
             self.given_up = None;
             self.paused_until = self.paused_until.max(now.after(self.patience));
         }

@@ -389,6 +389,23 @@ fn followers_oust_a_leader_whose_messages_come_seconds_late_and_take_it_back_if_
 }
 
 #[test]
+fn an_ousted_leader_that_is_elected_again_is_ousted_once_more_and_then_followed() {
+    let mut trio = Trio::new(0);
+    trio.set_all(Faults { is_blocked: true, ..Faults::default() });
+    trio.members[0].faults.delay = ms(3000);
+    let is_ousted = |trio: &Trio| trio.members[1].remedies.ousted.is_some();
+    trio.pass(4);
+    assert!(is_ousted(&trio));
+    // The term is the number of transfers.
+    trio.transfers += 1;
+    trio.pass(3);
+    assert!(is_ousted(&trio));
+    trio.transfers += 1;
+    trio.pass(3);
+    assert!(!is_ousted(&trio));
+}
+
+#[test]
 fn a_late_leader_is_not_ousted_if_it_serves_or_if_no_other_would_do_better() {
     let blocked = Faults { is_blocked: true, ..Faults::default() };
     let late = Faults { delay: ms(3000), ..blocked };
