@@ -14,8 +14,8 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::archive_metrics::ArchiveMetrics;
-use crate::connection::{ClusterAccess, Reconnect};
-use crate::error::{ArchiveRunError, MemberError};
+use crate::connection::Reconnect;
+use crate::error::ArchiveRunError;
 use crate::members::Members;
 use crate::observer::{ArchiveNotice, ArchiveObserver};
 use crate::runtime::SystemClock;
@@ -45,12 +45,6 @@ pub struct ArchiverSettings {
     pub observer: Arc<dyn ArchiveObserver>,
 }
 
-impl ArchiverSettings {
-    pub(crate) fn access(&self) -> Result<ClusterAccess, MemberError> {
-        (self.reconnect)().map_err(MemberError::Access)
-    }
-}
-
 /// Archives a cluster until `stop` completes, and then stores its last writes.
 ///
 /// # Errors
@@ -64,7 +58,9 @@ pub async fn run_archiver(
     let store =
         ShelfStore::open_with(&settings.shelf, &settings.keyring, &*settings.observer, Retrying::Briefly)?;
     settings.shelf.remove_leftovers();
+    let members = Members::new(Arc::clone(&settings));
     let reporter = RefCell::new(Reporter {
+        members: members.clone(),
         settings: Arc::clone(&settings),
         logged: Vec::new(),
         archive_id: archive_id(&settings.shelf),
@@ -75,7 +71,7 @@ pub async fn run_archiver(
     });
     let archiver = Archiver {
         store: &store,
-        source: &Members(Arc::clone(&settings)),
+        source: &members,
         clock: &SystemClock(Instant::now()),
         schedule: settings.schedule,
         report: &|event| {
@@ -98,6 +94,7 @@ fn archive_id(shelf: &Shelf) -> ArchiveId {
 
 /// Passes events on to the log and to the members, at a rate that suits each.
 struct Reporter {
+    members: Members,
     settings: Arc<ArchiverSettings>,
     archive_id: ArchiveId,
     /// The entry after which it would continue.
@@ -166,10 +163,10 @@ impl Reporter {
             "base_time_ms": window.filter(|_| is_current).map(|window| window.base_taken.unix_ms()),
             "interval_ms": u64::try_from(self.settings.schedule.interval.as_millis()).unwrap_or(u64::MAX),
         });
-        let settings = Arc::clone(&self.settings);
+        let members = self.members.clone();
         self.sending = Some(tokio::spawn(async move {
-            if let Ok(access) = settings.access() {
-                access.report(&settings.endpoints[member], "/v1/archive/progress", &progress).await;
+            if let Ok(access) = members.access(member) {
+                access.report(&access.endpoints[0], "/v1/archive/progress", &progress).await;
             }
             sleep(REPORT_PAUSE).await;
         }));

@@ -150,9 +150,10 @@ impl Bucket {
     /// Begins an object that is called `name` there.
     pub(crate) async fn upload(&self, name: &str, retrying: Retrying) -> Result<Upload, StoreError> {
         let (store, path) = self.open(retrying)?;
-        let begun = store.put_multipart(&path.join(name)).await;
-        let begun = begun.map_err(|error| self.failed("write to", error))?;
-        Ok(Upload { bucket: self.clone(), parts: WriteMultipart::new_with_chunk_size(begun, PART_BYTES) })
+        let path = path.join(name);
+        let begun = store.put_multipart(&path).await.map_err(|error| self.failed("write to", error))?;
+        let parts = WriteMultipart::new_with_chunk_size(begun, PART_BYTES);
+        Ok(Upload { bucket: self.clone(), store, path, parts, written_bytes: 0 })
     }
 
     /// Reads the object of the URL, and reports its size to `progress`.
@@ -323,7 +324,10 @@ pub(crate) fn reason(error: &object_store::Error) -> String {
 /// An object that is being written. Unless it is finished or aborted, its parts stay in the store, unseen, until that removes them.
 pub(crate) struct Upload {
     bucket: Bucket,
+    store: Box<dyn ObjectStore>,
+    path: ObjectPath,
     parts: WriteMultipart,
+    written_bytes: u64,
 }
 
 impl Upload {
@@ -331,13 +335,21 @@ impl Upload {
         let sent = self.parts.wait_for_capacity(PARTS_MAX).await;
         sent.map_err(|error| self.bucket.failed("write to", error))?;
         self.parts.write(bytes);
+        self.written_bytes += bytes.len() as u64;
         Ok(())
     }
 
     /// Gives the object its name.
     pub(crate) async fn finish(self) -> Result<(), StoreError> {
-        let finished = self.parts.finish().await;
-        finished.map(drop).map_err(|error| self.bucket.failed("write to", error))
+        let Err(error) = self.parts.finish().await else { return Ok(()) };
+        // If only the response was lost, the store no longer knows the upload when the request is repeated.
+        let may_be_stored = matches!(error, object_store::Error::NotFound { .. });
+        if may_be_stored
+            && self.store.head(&self.path).await.is_ok_and(|found| found.size == self.written_bytes)
+        {
+            return Ok(());
+        }
+        Err(self.bucket.failed("write to", error))
     }
 
     /// Removes what was sent.

@@ -31,6 +31,14 @@ pub struct ClusterAccess {
     pub timeout: Duration,
 }
 
+/// The way to a member that the user has not named.
+#[derive(Clone)]
+pub(crate) struct MemberRoute {
+    pub(crate) endpoint: Endpoint,
+    /// Its certificate is not for that address, but for the name that all members share.
+    shared_name: Option<String>,
+}
+
 impl ClusterAccess {
     /// Connects without credentials.
     pub(crate) async fn dial(&self, endpoint: &Endpoint) -> Result<Client, ClientError> {
@@ -38,32 +46,42 @@ impl ClusterAccess {
         connect_to_responsive(&endpoint.address.to_string(), tls, self.timeout).await
     }
 
-    /// Returns the access to each member of the cluster at `endpoint` that responds, with one endpoint each.
+    /// Returns the access to one member alone.
+    pub(crate) fn via(&self, route: &MemberRoute) -> Self {
+        let shared = self
+            .tls
+            .as_ref()
+            .zip(route.shared_name.as_ref())
+            .and_then(|(tls, name)| tls.expecting(name).ok());
+        Self {
+            endpoints: vec![route.endpoint.clone()],
+            tls: shared.or_else(|| self.tls.clone()),
+            credentials: self.credentials.clone(),
+            timeout: self.timeout,
+        }
+    }
+
+    /// Finds the members that respond, of the cluster that has reported `known` at `endpoint`. The one that did comes last.
     ///
     /// A Service or a name may lead to the same member with every new connection. So this tries each address of the name, and
     /// the addresses that the members advertise.
-    pub(crate) async fn members_behind(&self, endpoint: &Endpoint) -> Vec<Self> {
-        let Some(known) = self.status_at(endpoint).await else { return Vec::new() };
+    pub(crate) async fn members_behind(
+        &self,
+        endpoint: &Endpoint,
+        known: &StatusReport,
+    ) -> Vec<(MemberRoute, StatusReport)> {
         let Address { host, port } = &endpoint.address;
         let resolved = resolve_host(host, *port).await.unwrap_or_default();
         let resolved = resolved.iter().map(|socket| Address { host: socket.ip().to_string(), port: *port });
         let advertised = known.voters.iter().chain(&known.learners);
         let advertised = advertised.filter_map(|member| member.client_addr.as_ref()?.parse().ok());
-        // Certificates may be for a member's own address, or only for the name that they all share.
-        let shared_name =
-            self.tls.as_ref().filter(|_| endpoint.is_tls).and_then(|tls| tls.expecting(host).ok());
         let probe = async |address| {
             let endpoint = Endpoint { address, is_tls: endpoint.is_tls };
-            for tls in std::iter::once(self.tls.clone()).chain(shared_name.clone().map(Some)) {
-                let credentials = self.credentials.clone();
-                let access =
-                    Self { endpoints: vec![endpoint.clone()], tls, credentials, timeout: self.timeout };
-                if let Some(status) = access.status_at(&endpoint).await {
+            for shared_name in std::iter::once(None).chain(endpoint.is_tls.then(|| Some(host.clone()))) {
+                let route = MemberRoute { endpoint: endpoint.clone(), shared_name };
+                if let Some(status) = self.via(&route).status_at(&endpoint).await {
                     // From here, an advertised address may lead to another cluster, which must not see the credentials.
-                    return status
-                        .node_id
-                        .filter(|_| status.cluster_id == known.cluster_id)
-                        .zip(Some(access));
+                    return (status.cluster_id == known.cluster_id).then_some((route, status));
                 }
             }
             None
@@ -71,13 +89,13 @@ impl ClusterAccess {
         let mut found: Vec<_> =
             join_all(advertised.chain(resolved).map(probe)).await.into_iter().flatten().collect();
         let mut seen = BTreeSet::new();
-        found.retain(|(id, _)| seen.insert(*id));
-        // The caller has tried that one already.
-        found.sort_by_key(|(id, _)| Some(*id) == known.node_id);
-        found.into_iter().map(|(_, access)| access).collect()
+        found.retain(|(_, status)| seen.insert(status.node_id));
+        found.sort_by_key(|(_, status)| status.node_id == known.node_id);
+        found
     }
 
-    async fn status_at(&self, endpoint: &Endpoint) -> Option<StatusReport> {
+    /// Asks without credentials.
+    pub(crate) async fn status_at(&self, endpoint: &Endpoint) -> Option<StatusReport> {
         timeout(self.timeout, async { self.dial(endpoint).await?.status().await }).await.ok()?.ok()
     }
 

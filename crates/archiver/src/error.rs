@@ -132,7 +132,7 @@ pub enum SaveError {
     Stalled(Duration),
     /// The connection broke.
     #[error(
-        "the snapshot was interrupted: {0}; nothing was saved (if the member gave up, its log says why, and `kuberaft doctor` shows damage)"
+        "the snapshot was interrupted: {0}; nothing was saved (if the member gave up, its log says why, and `kuberaft status` shows damage)"
     )]
     Broken(hyper::Error),
     /// The node's response had no content.

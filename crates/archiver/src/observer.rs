@@ -15,9 +15,6 @@ pub trait ArchiveObserver: Send + Sync {
     /// Reports an event.
     fn notice(&self, notice: ArchiveNotice<'_>);
 
-    /// Whether it has a use for the size of a snapshot, which costs one more request.
-    fn wants_size(&self) -> bool;
-
     /// Begins a transfer, which ends when the result is dropped.
     fn transfer(&self, kind: TransferKind<'_>) -> Arc<dyn ByteProgress>;
 

@@ -10,7 +10,7 @@ use kuberaft_backup::{
     ArchiveStore, Backup, Keyring, Retention, Sealer, archive_bases, backups_in, verify_chunks,
 };
 use kuberaft_client::client::internal::snapshot_within;
-use kuberaft_client::client::{ClientError, Consistency, Endpoint};
+use kuberaft_client::client::{ClientError, Consistency, Endpoint, StatusReport};
 use kuberaft_replica::parts::snapshot::file::{About, FileError, Totals};
 
 use crate::connection::ClusterAccess;
@@ -138,7 +138,8 @@ pub async fn download(
     keyring: &Keyring,
     observer: &dyn ArchiveObserver,
 ) -> Result<Endpoint, SaveError> {
-    let mut attempts = Attempts { consistency, sink, keyring, observer, refusals: Vec::new(), broken: None };
+    let mut attempts =
+        Attempts { consistency, sink, keyring, observer, refusals: Vec::new(), broken: None, known: None };
     for endpoint in &access.endpoints {
         if attempts.save_from(access, endpoint).await? {
             return Ok(endpoint.clone());
@@ -146,20 +147,18 @@ pub async fn download(
     }
     // Only the endpoints that the user has named explain a failure.
     let refusals = std::mem::take(&mut attempts.refusals);
-    let is_own_fault = |endpoint: &&Endpoint| {
-        let refusal = refusals.iter().find(|(asked, _)| asked == *endpoint);
-        refusal.is_none_or(|(_, refusal)| may_differ_elsewhere(refusal))
-    };
+    let may_help =
+        attempts.broken.is_some() || refusals.iter().any(|(_, refusal)| may_differ_elsewhere(refusal));
     // A stale backup is meant to have the state of a certain member.
-    if let Some(endpoint) =
-        access.endpoints.iter().find(is_own_fault).filter(|_| consistency != Consistency::Stale)
+    if let Some((endpoint, known)) =
+        attempts.known.take().filter(|_| may_help && consistency != Consistency::Stale)
     {
-        let members = access.members_behind(endpoint).await;
-        // The last one is the member that has failed. A transfer that has broken off may well succeed again.
-        let untried = members.len().saturating_sub(attempts.broken.is_none().into());
-        for member in &members[..untried] {
-            if attempts.save_from(member, &member.endpoints[0]).await? {
-                return Ok(endpoint.clone());
+        for (route, status) in access.members_behind(&endpoint, &known).await {
+            // A transfer that has broken off may well succeed at the same member.
+            let is_worth_it =
+                status.healthy && (status.node_id != known.node_id || attempts.broken.is_some());
+            if is_worth_it && attempts.save_from(&access.via(&route), &route.endpoint).await? {
+                return Ok(endpoint);
             }
         }
     }
@@ -180,12 +179,14 @@ struct Attempts<'a> {
     refusals: Vec<(Endpoint, SnapshotRefusal)>,
     /// The latest transfer that has broken off.
     broken: Option<SaveError>,
+    /// What the latest member has said before its snapshot. Once it has died, it cannot name the others.
+    known: Option<(Endpoint, StatusReport)>,
 }
 
 impl Attempts<'_> {
     /// Returns whether the sink has a whole snapshot, and an error if no other member can help.
     async fn save_from(&mut self, access: &ClusterAccess, endpoint: &Endpoint) -> Result<bool, SaveError> {
-        let asking = ask(access, endpoint, self.consistency, self.observer.wants_size());
+        let asking = ask(access, endpoint, self.consistency, &mut self.known);
         match tokio::time::timeout(access.timeout + REFUSAL_TIME, asking).await {
             Ok(Ok((body, bytes))) => {
                 let timeout = access.timeout.max(PIECE_TIMEOUT_MIN);
@@ -213,10 +214,11 @@ async fn ask(
     access: &ClusterAccess,
     endpoint: &Endpoint,
     consistency: Consistency,
-    wants_size: bool,
+    known: &mut Option<(Endpoint, StatusReport)>,
 ) -> Result<(hyper::body::Incoming, Option<u64>), ClientError> {
     let mut client = access.dial(endpoint).await?;
-    let usage = if wants_size { client.status_and_usage().await?.1 } else { None };
+    let (status, usage) = client.status_and_usage().await?;
+    *known = Some((endpoint.clone(), status));
     let mut client = client.with_credentials(access.credentials.clone());
     let body = snapshot_within(&mut client, consistency, access.timeout).await?.into_body();
     Ok((body, usage.map(|usage| usage.bytes + usage.history_bytes)))

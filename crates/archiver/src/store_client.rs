@@ -169,16 +169,23 @@ impl StoreClient {
     }
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        if request.body().content_length() > SMALL_BODY_BYTES {
-            return self.upload(request).await;
-        }
         let is_listing = is_listing(request.uri());
-        let response = self.small.execute(request).await?;
-        if !(is_listing && response.status().is_success()) {
-            return Ok(response);
-        }
-        let (head, body) = response.into_parts();
-        Ok(HttpResponse::from_parts(head, without_foreign_keys(&body.bytes().await?).into()))
+        let is_large = request.body().content_length() > SMALL_BODY_BYTES;
+        let response = if is_large { self.upload(request).await } else { self.small.execute(request).await };
+        let (mut head, body) = response?.into_parts();
+        let body = match head.status {
+            StatusCode::OK if is_listing => without_foreign_keys(&body.bytes().await?).into(),
+            StatusCode::BAD_REQUEST => {
+                let refusal = body.bytes().await?;
+                // That is how S3 ends an upload that has stalled. The library repeats only the status that HTTP has for it.
+                if String::from_utf8_lossy(&refusal).contains("<Code>RequestTimeout</Code>") {
+                    head.status = StatusCode::REQUEST_TIMEOUT;
+                }
+                refusal.into()
+            }
+            _ => body,
+        };
+        Ok(HttpResponse::from_parts(head, body))
     }
 }
 

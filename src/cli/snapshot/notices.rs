@@ -1,6 +1,5 @@
 //! The progress bars and notices of the commands that read and write backups.
 
-use std::io::{IsTerminal, stderr};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -75,11 +74,6 @@ impl ArchiveObserver for StderrObserver {
         |url, reason, patience| {
             note!("warning: {url} is unavailable: {reason}; retrying for up to {} s", patience.as_secs());
         }
-    }
-
-    fn wants_size(&self) -> bool {
-        // Only a progress bar needs it.
-        stderr().is_terminal()
     }
 
     fn transfer(&self, kind: TransferKind<'_>) -> Arc<dyn ByteProgress> {

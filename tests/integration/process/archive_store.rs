@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode, Uri};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 
 use super::archive::start_archiver;
@@ -31,6 +31,10 @@ struct Bucket {
     /// Nothing can be deleted or overwritten.
     is_locked: bool,
     refused_deletes: usize,
+    /// The next part of an upload times out, as S3 reports it.
+    times_out_part: bool,
+    /// A proxy fails the next completion of an upload, which has taken effect.
+    loses_completion: bool,
     /// The longest chain of requests so far, in which each began after the one before had ended.
     round_trips: usize,
 }
@@ -78,12 +82,18 @@ impl Bucket {
         let files = if query.contains_key("uploadId") { &mut self.parts } else { &mut self.objects };
         match method {
             "GET" if query.contains_key("prefix") => return Ok(self.listing(&query["prefix"])),
-            "GET" => return files.get(&name).cloned().ok_or(StatusCode::NOT_FOUND),
+            "GET" | "HEAD" => return files.get(&name).cloned().ok_or(StatusCode::NOT_FOUND),
             "PUT" if is_full => return Err(StatusCode::FORBIDDEN),
             "PUT" => drop(files.insert(name, body)),
             "DELETE" => drop(files.remove(&name)),
             _ if query.contains_key("delete") => return Err(StatusCode::METHOD_NOT_ALLOWED),
-            _ => self.objects.extend(self.parts.remove_entry(&name)),
+            _ if query.contains_key("uploads") => {}
+            _ => {
+                self.objects.extend([self.parts.remove_entry(&name).ok_or(StatusCode::NOT_FOUND)?]);
+                if std::mem::take(&mut self.loses_completion) {
+                    return Err(StatusCode::BAD_GATEWAY);
+                }
+            }
         }
         Ok("<Result><UploadId>u</UploadId><ETag>e</ETag></Result>".into())
     }
@@ -95,7 +105,10 @@ async fn respond(
     uri: Uri,
     Query(query): Query<BTreeMap<String, String>>,
     body: Bytes,
-) -> impl IntoResponse {
+) -> Response {
+    if query.contains_key("partNumber") && std::mem::take(&mut bucket.lock().unwrap().times_out_part) {
+        return (StatusCode::BAD_REQUEST, "<Error><Code>RequestTimeout</Code></Error>").into_response();
+    }
     let (latency, earlier) = bucket.lock().map(|bucket| (bucket.latency, bucket.round_trips)).unwrap();
     tokio::time::sleep(latency).await;
     let (served, is_swallowed) = {
@@ -108,7 +121,7 @@ async fn respond(
     if is_swallowed {
         std::future::pending::<()>().await;
     }
-    ([("etag", "e")], served)
+    ([("etag", "e")], served).into_response()
 }
 
 struct Setting {
@@ -214,6 +227,8 @@ fn a_backup_and_a_restore_wait_for_a_busy_store_and_ignore_a_foreign_key() {
     let setting = Setting::start();
     setting.cluster.nodes[0].put("key", "v").unwrap();
     setting.bucket.lock().unwrap().objects.insert("kv//notes.txt".into(), "x".into());
+    setting.bucket.lock().unwrap().times_out_part = true;
+    setting.bucket.lock().unwrap().loses_completion = true;
     // The library gives up after 11 by default.
     setting.bucket.lock().unwrap().refusals_due = 12;
     let save = ["snapshot", "save", "--to", URL, "--keep=1", "--endpoints", &setting.cluster.addresses()[0]];

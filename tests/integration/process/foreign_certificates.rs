@@ -40,11 +40,15 @@ fn prepare(files: &Path, ca: &Path) -> Cluster {
 }
 
 #[test]
-fn sha512_p521_and_any_usage_work_for_peers_and_clients() {
-    for (curve, options) in
-        [("P-256", "-sha512 -addext extendedKeyUsage=anyExtendedKeyUsage"), ("P-521", "-sha256")]
-    {
+fn sha512_p521_any_usage_and_a_pinned_leaf_work_for_peers_and_clients() {
+    for (curve, options, trusted) in [
+        ("P-256", "-sha512 -addext extendedKeyUsage=anyExtendedKeyUsage", "ca.crt"),
+        ("P-521", "-sha256", "ca.crt"),
+        ("P-256", "", "node.crt"),
+    ] {
         let Some(files) = issue(curve, &format!("{NAMES} {options}")) else { return };
+        std::fs::write(files.path().join("ca.crt"), std::fs::read(files.path().join(trusted)).unwrap())
+            .unwrap();
         let mut cluster = prepare(files.path(), files.path());
         cluster.nodes.iter_mut().for_each(crate::harness::Node::start);
         let line = format!(

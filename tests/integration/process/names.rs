@@ -56,8 +56,9 @@ fn members_and_clients_connect_although_lookups_outlast_an_attempt_and_ipv6_is_s
         );
         Process::start(machine.command(&line).stdout(Stdio::null()).stderr(File::create(log(number)).unwrap()))
     });
-    let (code, told) =
-        said(&machine.command("put k v --endpoints=kv2.test:2701 --timeout=60s").output().unwrap());
+    let (code, told) = said(
+        &machine.command("put k v --endpoints=kv2.test:2701,kv1.test:1701 --timeout=60s").output().unwrap(),
+    );
     let logged = fs::read_to_string(log(1)).unwrap();
     assert_eq!(code, Some(0), "{told}\n{logged}");
     assert!(

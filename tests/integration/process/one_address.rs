@@ -45,7 +45,7 @@ fn the_archiver_fetches_from_another_member_what_its_own_no_longer_has() {
 }
 
 #[test]
-fn a_backup_comes_from_another_member_if_its_own_is_cut_off() {
+fn a_backup_and_the_archive_come_from_another_member_if_their_own_is_cut_off() {
     let relayed = Relayed::start(Duration::ZERO, &[]);
     let cluster = &relayed.cluster;
     let near = cluster.other(cluster.leader());
@@ -60,4 +60,9 @@ fn a_backup_comes_from_another_member_if_its_own_is_cut_off() {
         &["snapshot", "save", "backup", "--endpoints", &cluster.addresses()[near]],
     );
     assert_eq!(serde_json::from_str::<serde_json::Value>(&saved).unwrap()["revision"], revision.0);
+
+    let command = program(&[], cluster.directory.path());
+    let _archiver =
+        start_archiver_at(command, cluster, &cluster.addresses()[near], &["--to=archive", "--timeout=2s"]);
+    archived(cluster, revision.0, &[]);
 }

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -23,6 +24,7 @@ pub struct Addresses {
     count: AtomicUsize,
     /// For [`Addresses::connect_to_next`].
     turn: AtomicUsize,
+    is_prefetched: AtomicBool,
 }
 
 impl Addresses {
@@ -40,6 +42,14 @@ impl Addresses {
     pub(super) async fn look_up(&self, endpoint: &str) -> io::Result<()> {
         self.take(&resolve(endpoint).await?);
         Ok(())
+    }
+
+    /// Begins the first lookup, which goes on without a caller.
+    pub(super) fn prefetch(&self, endpoint: &str) {
+        if !self.is_prefetched.load(Ordering::Relaxed) {
+            self.is_prefetched.store(true, Ordering::Relaxed);
+            drop(resolve(endpoint).now_or_never());
+        }
     }
 
     fn take(&self, found: &[SocketAddr]) {

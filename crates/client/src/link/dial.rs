@@ -107,6 +107,10 @@ impl LinkSettings {
                 .map(Some)
                 .map_err(failed);
         }
+        // With a slow name server, each endpoint would otherwise spend its share of the timeout on a lookup of its own.
+        for other in &self.endpoints {
+            other.resolved.prefetch(&other.address);
+        }
         if *is_tls && self.tls.is_none() {
             return Err(failed(io::Error::other("no trusted CA certificates are configured")));
         }

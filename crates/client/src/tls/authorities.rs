@@ -230,7 +230,13 @@ impl Authorities {
         };
         let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         let usable = self.trusted.iter().filter(|trusted| trusted.flaw(leaf, now_s).is_none());
-        if let Err(error) = verify(usable.flat_map(|trusted| trusted.anchor.roots.clone()).collect()) {
+        let verified = verify(usable.flat_map(|trusted| trusted.anchor.roots.clone()).collect());
+        // A pinned certificate needs no issuer. The library looks for one only after it has checked the dates and the usage.
+        let needs_no_issuer = |error: &rustls::Error| {
+            *error == CertificateError::UnknownIssuer.into()
+                && self.trusted.iter().any(|trusted| trusted.certificate == *leaf)
+        };
+        if let Some(error) = verified.err().filter(|error| !needs_no_issuer(error)) {
             // "Unknown issuer" would send the operator looking for a certificate that is in the file.
             let flaw = self.trusted.iter().find_map(|trusted| {
                 trusted.flaw(leaf, now_s).filter(|_| verify(trusted.anchor.clone()).is_ok())

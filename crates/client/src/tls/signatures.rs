@@ -4,7 +4,9 @@ use std::sync::LazyLock;
 
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::digest::{self, Algorithm};
-use tokio_rustls::rustls::SignatureScheme;
+use tokio_rustls::rustls::SignatureScheme::{
+    self, ECDSA_NISTP256_SHA256, ECDSA_NISTP384_SHA384, ECDSA_NISTP521_SHA512,
+};
 use tokio_rustls::rustls::crypto::WebPkiSupportedAlgorithms;
 use tokio_rustls::rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id,
@@ -26,23 +28,29 @@ struct Ecdsa {
     id: AlgorithmIdentifier,
 }
 
-static P521_SHA512: Ecdsa = Ecdsa { curve: Curve::P521, hash: &digest::SHA512, id: alg_id::ECDSA_SHA512 };
-/// These only sign certificates. TLS 1.3 fixes the hash of a handshake for each curve.
-static IN_CERTIFICATES: [Ecdsa; 4] = [
-    Ecdsa { curve: Curve::P256, hash: &digest::SHA512, id: alg_id::ECDSA_SHA512 },
-    Ecdsa { curve: Curve::P384, hash: &digest::SHA512, id: alg_id::ECDSA_SHA512 },
-    Ecdsa { curve: Curve::P521, hash: &digest::SHA256, id: alg_id::ECDSA_SHA256 },
-    Ecdsa { curve: Curve::P521, hash: &digest::SHA384, id: alg_id::ECDSA_SHA384 },
+/// Each with the scheme of a handshake that has its hash. TLS 1.2 allows any curve with it, and TLS 1.3 only the scheme's first.
+static ADDED: [(SignatureScheme, Ecdsa); 5] = [
+    (ECDSA_NISTP521_SHA512, Ecdsa { curve: Curve::P521, hash: &digest::SHA512, id: alg_id::ECDSA_SHA512 }),
+    (ECDSA_NISTP521_SHA512, Ecdsa { curve: Curve::P256, hash: &digest::SHA512, id: alg_id::ECDSA_SHA512 }),
+    (ECDSA_NISTP521_SHA512, Ecdsa { curve: Curve::P384, hash: &digest::SHA512, id: alg_id::ECDSA_SHA512 }),
+    (ECDSA_NISTP256_SHA256, Ecdsa { curve: Curve::P521, hash: &digest::SHA256, id: alg_id::ECDSA_SHA256 }),
+    (ECDSA_NISTP384_SHA384, Ecdsa { curve: Curve::P521, hash: &digest::SHA384, id: alg_id::ECDSA_SHA384 }),
 ];
 
 /// Those of ring, followed by these.
 pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    static IN_HANDSHAKES: &[&dyn SignatureVerificationAlgorithm] = &[&P521_SHA512];
     let WebPkiSupportedAlgorithms { all, mapping } = ring_provider().signature_verification_algorithms;
-    let added = IN_CERTIFICATES.iter().map(|ecdsa| ecdsa as &dyn SignatureVerificationAlgorithm);
+    let extended = |own: &[&'static dyn SignatureVerificationAlgorithm], scheme: Option<SignatureScheme>| {
+        let added = ADDED.iter().filter(|(of, _)| scheme.is_none_or(|scheme| scheme == *of));
+        &*own.iter().copied().chain(added.map(|(_, ecdsa)| ecdsa as _)).collect::<Vec<_>>().leak()
+    };
+    let schemes = mapping.iter().copied().chain([(ECDSA_NISTP521_SHA512, &[][..])]);
     WebPkiSupportedAlgorithms {
-        all: all.iter().chain(IN_HANDSHAKES).copied().chain(added).collect::<Vec<_>>().leak(),
-        mapping: [mapping, &[(SignatureScheme::ECDSA_NISTP521_SHA512, IN_HANDSHAKES)]].concat().leak(),
+        all: extended(all, None),
+        mapping: schemes
+            .map(|(scheme, own)| (scheme, extended(own, Some(scheme))))
+            .collect::<Vec<_>>()
+            .leak(),
     }
 });
 

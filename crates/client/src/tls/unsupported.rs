@@ -14,8 +14,8 @@ pub fn unsupported(error: &rustls::Error) -> Option<String> {
     let sentence = match error {
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "its certificate is signed with an algorithm that is not supported, such as SHA-1: sign it with SHA-256, by a \
-             CA whose key is RSA, ECDSA with P-256 or P-384, or Ed25519"
+            "its certificate is signed with an algorithm that is not supported, such as SHA-1, or RSA-PSS with a salt \
+             that is not as long as the hash: sign it with SHA-256 and the default padding"
         }
         CertificateError::Other(other) => match other.0.downcast_ref()? {
             webpki::Error::UnsupportedCriticalExtension => {
