@@ -73,11 +73,13 @@ fn a_command_ends_while_its_lookup_goes_on_and_names_it() {
     let Some(machine) = Machine::new(150) else { return };
     for line in ["get k", "status", "snapshot save file"] {
         let mut command = machine.command(&format!("{line} --endpoints=kv1.test:1701 --timeout=300ms"));
-        let mut process = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
-        until(format!("`{line}` ends"), || process.has_ended());
-        let (code, told) = said(&process.output());
+        let errors = machine.folder.path().join("errors");
+        let mut process =
+            Process::start(command.stdout(Stdio::null()).stderr(File::create(&errors).unwrap()));
+        let status = until(format!("`{line}` ends"), || process.has_ended());
+        let told = fs::read_to_string(errors).unwrap();
         assert!(
-            code != Some(0) && told.contains("the lookup of kv1.test has not finished"),
+            !status.success() && told.contains("the lookup of kv1.test has not finished"),
             "{line}: {told}"
         );
     }
