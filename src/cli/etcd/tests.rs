@@ -56,6 +56,7 @@ fn assert_means(line: &str, serve_flags: &str) {
     };
     // etcd's default allows a peer port off loopback, and nothing more.
     expected.ports.has_open_peer_port = false;
+    expected.ports.has_dual_wildcard = true;
     assert_eq!(found, expected);
 }
 
@@ -292,8 +293,10 @@ fn no_other_flag_or_variable_passes_in_silence() {
             let variable = format!("ETCD_{}", name.replace('-', "_").to_uppercase());
             let lines = [(format!("etcd --{name}=1"), flag.name), (format!("{variable}=1 etcd"), &variable)];
             for (line, origin) in lines {
-                let said =
-                    start(&line).map_or_else(|refusal| refusal, |(_, notices)| notices.remarks.concat());
+                let said = start(&line).map_or_else(
+                    |refusal| refusal,
+                    |(_, notices)| notices.remarks.concat() + &notices.warnings.concat(),
+                );
                 assert!(said.contains(origin), "{line}: {said}");
             }
         }

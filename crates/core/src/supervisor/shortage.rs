@@ -155,7 +155,8 @@ impl Shortage {
             || self.uncommitted.is_some_and(|(_, since)| now.since(since) >= COMMIT_PATIENCE);
         self.news.needs_low_disks = is_stuck && replica.leads() && !peers.with_low_disks().is_empty();
         // A member that may be about to give up its own state, or whose state is damaged, is no copy to rely on.
-        let is_sound = !repair.is_stateless() && !self.news.lacks_room && !step.storage.damage.needs_repair();
+        let is_sound =
+            !repair.is_stateless() && self.refusals.is_none() && !step.storage.damage.needs_repair();
         let is_asked = peers.repair_news().any(|(_, news)| news.lacks_room && news.wants_state);
         self.news.checkpointed = (is_sound && is_asked).then_some(step.storage.checkpointed);
         let was_dropping = std::mem::take(&mut self.drop_log_through) > LogIndex(0);
