@@ -7,7 +7,6 @@ use clap::{Args, ValueEnum};
 use kuberaft_client::client::internal::reporting_silence;
 use kuberaft_client::client::wire::NO_CREDENTIALS;
 use kuberaft_client::client::{ClientError, ClusterClient, WriteOutcome};
-use kuberaft_client::internal::resolver::unfinished_lookups;
 use kuberaft_client::store::{ErrorKind, Store};
 use kuberaft_client::{client, store};
 use kuberaft_server::config::Span;
@@ -173,11 +172,6 @@ pub(super) fn block_on<T>(work: impl Future<Output = Result<T, CliError>>) -> Re
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CliError::Failed(format!("cannot start a runtime: {error}")))?;
     let result = runtime.block_on(work);
-    if result.is_err() {
-        for lookup in unfinished_lookups() {
-            note!("warning: {lookup}");
-        }
-    }
     // Dropping it would wait for the lookup of the Kubernetes client, which has its own.
     runtime.shutdown_background();
     result

@@ -341,6 +341,9 @@ pub fn main(own_arena: Option<fn()>) -> ExitCode {
         Err(CliError::Flags(error)) => report_usage(&error),
         Err(error) => {
             if !matches!(error, CliError::Reported(_) | CliError::Negative(_)) {
+                for lookup in kuberaft_client::internal::resolver::unfinished_lookups() {
+                    note!("warning: {lookup}");
+                }
                 note!("error: {}", crate::cli::hints::presentable(&error.to_string()));
             }
             ExitCode::from(if is_detailed { error.detailed_exit_code() } else { error.exit_code() })

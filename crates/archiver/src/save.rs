@@ -216,11 +216,14 @@ async fn ask(
     consistency: Consistency,
     known: &mut Option<(Endpoint, StatusReport)>,
 ) -> Result<(hyper::body::Incoming, Option<u64>), ClientError> {
-    let mut client = access.dial(endpoint).await?;
-    let (status, usage) = client.status_and_usage().await?;
-    *known = Some((endpoint.clone(), status));
-    let mut client = client.with_credentials(access.credentials.clone());
-    let body = snapshot_within(&mut client, consistency, access.timeout).await?.into_body();
+    // On a connection of its own, because a proxy may close one after each response. The backup does not depend on it.
+    let status = async { access.dial(endpoint).await?.status_and_usage().await };
+    let snapshot =
+        async { snapshot_within(&mut access.connect(endpoint).await?, consistency, access.timeout).await };
+    let (status, snapshot) = tokio::join!(tokio::time::timeout(access.timeout, status), snapshot);
+    let (status, usage) = status.ok().and_then(Result::ok).unzip();
+    *known = status.map(|status| (endpoint.clone(), status)).or(known.take());
+    let (body, usage) = (snapshot?.into_body(), usage.flatten());
     Ok((body, usage.map(|usage| usage.bytes + usage.history_bytes)))
 }
 
