@@ -67,7 +67,7 @@ def gap_of_lossy_leader(cluster: Cluster, load: str) -> float:
     return longest_gap_s(served, began, ended)
 
 
-HEAVY = [(load, round_trip, congestion) for load in ("open", "turns") for round_trip in ("0ms", "40ms") for congestion in CONGESTION]
+HEAVY = [(load, ms, congestion) for load in ("open", "turns") for ms in ("0ms", "40ms") for congestion in CONGESTION]
 
 
 @pytest.mark.parametrize("load,round_trip,congestion", cases("heavy_loss", *HEAVY))

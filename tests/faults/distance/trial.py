@@ -97,7 +97,8 @@ class Cluster:
 
         def call(member: int, method: str, **fields: bytes) -> bool:
             body = etcd_json(key=b"probe", **fields)
-            return request(self.system.clients[member], "POST", f"/v3/kv/{method}", body, timeout_s=TURN_TIMEOUT_S).status == 200
+            response = request(self.system.clients[member], "POST", f"/v3/kv/{method}", body, timeout_s=TURN_TIMEOUT_S)
+            return response.status == 200
 
         def work(member: int) -> None:
             # A read alone would hide that no write gets through.
