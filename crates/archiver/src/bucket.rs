@@ -170,7 +170,8 @@ impl Bucket {
                     progress.set_total(size);
                 }
                 loop {
-                    let (from, mut stream) = (object.range.start, object.into_stream());
+                    let from = object.range.start;
+                    let mut stream = object.into_stream();
                     let mut offset = from;
                     let error = loop {
                         let piece = match stream.next().await {

@@ -112,7 +112,8 @@ pub async fn prune(
         if !bases.is_empty() {
             observer.notice(ArchiveNotice::BasesKept(bases.len()));
         }
-        let (mut removed, mut refusal) = (Vec::new(), None);
+        let mut removed = Vec::new();
+        let mut refusal = None;
         for old in expired.iter().filter(|old| !bases.contains(old)) {
             match store.remove(old.name.clone()).await {
                 Ok(()) => removed.push(shelf.join(&old.name)),
@@ -223,8 +224,7 @@ async fn ask(
     let (status, snapshot) = tokio::join!(tokio::time::timeout(access.timeout, status), snapshot);
     let (status, usage) = status.ok().and_then(Result::ok).unzip();
     *known = status.map(|status| (endpoint.clone(), status)).or(known.take());
-    let (body, usage) = (snapshot?.into_body(), usage.flatten());
-    Ok((body, usage.map(|usage| usage.bytes + usage.history_bytes)))
+    Ok((snapshot?.into_body(), usage.flatten().map(|usage| usage.bytes + usage.history_bytes)))
 }
 
 async fn receive(

@@ -235,7 +235,8 @@ impl ArchiveStore for ShelfStore<'_> {
     fn describe(&self, name: String) -> StoreRequest<'_, About> {
         request(async move {
             let path = self.display(&name);
-            let (keyring, retrying) = (self.keyring.clone(), self.retrying);
+            let keyring = self.keyring.clone();
+            let retrying = self.retrying;
             let described = match &self.bucket {
                 Some(bucket) => self.describe_object(bucket, &name).await,
                 None => on_thread(move || source::about(&path, &keyring, retrying)).await,
@@ -250,7 +251,8 @@ impl ArchiveStore for ShelfStore<'_> {
 
     fn verify(&self, name: String) -> StoreRequest<'_, About> {
         let path = self.display(&name);
-        let (keyring, retrying) = (self.keyring.clone(), self.retrying);
+        let keyring = self.keyring.clone();
+        let retrying = self.retrying;
         request(on_thread(move || {
             let verified = verify_chunks(source::open(&path, &keyring, retrying)?);
             Ok(verified.map_err(|error| RestoreError::file(&path, error))?.0)

@@ -151,7 +151,8 @@ impl StoreClient {
         }
         drop(unsent);
         let request = HttpRequest::from_parts(head, pieces.into_iter().collect::<PutPayload>().into());
-        let (began, mut sent) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut sent = None;
         let overdue = async {
             all_sent.recv().await;
             sent = Some(Instant::now());
