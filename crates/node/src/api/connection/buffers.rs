@@ -64,6 +64,8 @@ pub(super) struct Buffers {
     read_buffer: AtomicUsize,
     unsent: AtomicUsize,
     unsent_heads: AtomicUsize,
+    /// The buffer between the library and the socket.
+    gathered: AtomicUsize,
     /// Counts the frames that were sent.
     progress: AtomicUsize,
     /// For each [`Output`].
@@ -109,6 +111,7 @@ impl Buffers {
             read_buffer: zero(),
             unsent: zero(),
             unsent_heads: zero(),
+            gathered: zero(),
             progress: zero(),
             paused: Mutex::default(),
         })
@@ -160,6 +163,10 @@ impl Buffers {
         }
     }
 
+    pub(super) fn set_gathered(&self, bytes: usize) {
+        self.gathered.store(bytes, Relaxed);
+    }
+
     pub(super) fn on_flushed(&self) {
         self.unsent_heads.store(0, Relaxed);
     }
@@ -184,7 +191,8 @@ impl Buffers {
         let unread = self.unread.load(Relaxed).saturating_sub(self.prepaid.load(Relaxed));
         let head = self.head.load(Relaxed).min(HEAD_BYTES_MAX).max(self.read_buffer.load(Relaxed));
         let others = self.open_bodies.load(Relaxed) * HEAD_OVERHEAD_BYTES + self.unsent_heads.load(Relaxed);
-        self.account.charge_messages(unread + head + self.unsent.load(Relaxed) + others);
+        let unsent = self.unsent.load(Relaxed) + self.gathered.load(Relaxed);
+        self.account.charge_messages(unread + head + unsent + others);
     }
 
     fn paused(&self) -> MutexGuard<'_, [PausedStreams; 2]> {

@@ -4,6 +4,7 @@ pub(super) mod activity;
 mod authority;
 pub(super) mod buffers;
 mod executor;
+mod gathered;
 pub(super) mod hangup;
 mod keepalive;
 mod port;

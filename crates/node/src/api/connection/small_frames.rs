@@ -14,6 +14,7 @@ use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::buffers::{Buffers, SMALL_READ_BYTES};
+use super::gathered::GatheredFrames;
 use super::resets::{CALM_DOWN, ResetMeter};
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -36,6 +37,7 @@ pub(super) struct JoinedFrames<S> {
     /// Bytes until the next head.
     left_bytes: usize,
     resets: ResetMeter,
+    gathered: GatheredFrames,
     buffers: Arc<Buffers>,
 }
 
@@ -64,6 +66,7 @@ impl<S> JoinedFrames<S> {
             head: Vec::new(),
             left_bytes: PREFACE.len(),
             resets: ResetMeter::default(),
+            gathered: GatheredFrames::default(),
         }
     }
 
@@ -138,9 +141,17 @@ impl<S: AsyncRead + Unpin> AsyncRead for JoinedFrames<S> {
     }
 }
 
+impl<S: AsyncWrite + Unpin> JoinedFrames<S> {
+    fn poll_gathered(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = self.gathered.poll_empty(Pin::new(&mut self.stream), cx);
+        self.buffers.set_gathered(self.gathered.held_bytes());
+        polled
+    }
+}
+
 impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedFrames<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes).map_ok(|bytes| self.wrote(bytes))
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -148,7 +159,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedFrames<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices).map_ok(|bytes| self.wrote(bytes))
+        let Self { stream, preface, gathered, buffers, .. } = &mut *self;
+        // HTTP/1 writes a body in large pieces, and a WebSocket might not flush again.
+        let may_gather = || preface.is_some() && buffers.account.messages().is_calm();
+        let polled = gathered.poll_write(Pin::new(stream), cx, slices, may_gather);
+        buffers.set_gathered(gathered.held_bytes());
+        polled.map_ok(|bytes| self.wrote(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -158,16 +174,23 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedFrames<S> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.resets.is_storm() {
             // The library flushes between frames. A client that does not read loses its connection without a reason.
-            let _ = Pin::new(&mut self.stream).poll_write(cx, CALM_DOWN);
-            let _ = Pin::new(&mut self.stream).poll_flush(cx);
+            if self.poll_gathered(cx).is_ready() {
+                let _ = Pin::new(&mut self.stream).poll_write(cx, CALM_DOWN);
+                let _ = Pin::new(&mut self.stream).poll_flush(cx);
+            }
             return Poll::Ready(Err(io::ErrorKind::QuotaExceeded.into()));
         }
+        if self.gathered.defers_flush(cx) {
+            return Poll::Ready(Ok(()));
+        }
+        ready!(self.poll_gathered(cx))?;
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         self.buffers.on_flushed();
         Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_gathered(cx))?;
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
