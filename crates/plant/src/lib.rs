@@ -102,6 +102,12 @@ bugs! {
         "A watcher is notified of progress up to a revision while some of its events are still pending",
     DeposedLeaderEndsLeases "deposed-leader-ends-leases" "A deposed leader's proposals expire leases in a later term",
     LeaseBeginsAgain "lease-begins-again" "Checkpointing the remaining time of a lease resets it to the full TTL",
+    UnconfirmedRenewal "unconfirmed-renewal" "A leader acknowledges a renewal without confirming that it still leads",
+    RenewalsNotTakenOver "renewals-not-taken-over"
+        "A new leader does not extend active leases by the renewals that only other members remember",
+    ElectionRenewsLeases "election-renews-leases" "Every election gives each active lease its whole TTL again",
+    RenewalAfterIdle "renewal-after-idle"
+        "A lease is still renewed in memory after the leader has proposed to log it as idle, or to end it",
 
     // Access control.
     RevokeUnchecked "revoke-unchecked" "Any user can revoke any lease",

@@ -149,6 +149,8 @@ pub use self::interface::status::{LatestTerms, PeerStatus, Status};
 pub use self::paper::log::RecoveredState;
 pub use self::paper::step::Raft;
 pub use self::product::divergence::STATE_DIGESTS_MAX;
+#[doc(hidden)]
+pub use self::product::renewals::{LeaseAnswer, LeaseCall, LeaseQuestion, LeaseVersion, RenewalAge};
 pub use self::rules::Rules;
 
 /// Identifiers, terms, indexes and times.
@@ -164,11 +166,13 @@ pub mod types {
 /// For the other crates of the workspace; not part of the API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::extensions::hold::Quickness;
     pub use crate::interface::input::Input;
     pub use crate::paper::election::role_deadline;
     pub use crate::product::advice::{Advice, Handicaps, LeaderRank};
     pub use crate::product::caution::{Caution, Promised};
     pub use crate::product::commands::{CommandFormat, TimeStamps};
+    pub use crate::product::renewals::{TermStanding, term_standing};
     pub use crate::product::restoration::before_log;
     pub use crate::product::room::{DiskFacts, ReserveLeft, rejects_growth};
     pub use crate::product::succession::{ElectionCause, Succession, succession};

@@ -287,7 +287,7 @@ pub struct Frame {
 pub struct Message {
     #[prost(
         oneof = "message::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -331,6 +331,11 @@ pub mod message {
         LostData(super::LostData),
         #[prost(message, tag = "18")]
         StateDigests(super::StateDigests),
+        /// Both from feature level 12 on.
+        #[prost(message, tag = "19")]
+        LeaseQuestion(super::LeaseQuestion),
+        #[prost(message, tag = "20")]
+        LeaseAnswer(super::LeaseAnswer),
     }
 }
 /// Place and term of an entry; both 0: before the first.
@@ -641,6 +646,61 @@ pub struct StateDigest {
     pub scheme: u32,
     #[prost(fixed64, tag = "3")]
     pub digest: u64,
+}
+/// A lease, and the entry that last set its time.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseVersion {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub set_by: u64,
+}
+/// Renewals that the receiver shall remember, or leases whose last renewal is wanted. Only a member in this term responds.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeaseQuestion {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub renewed: ::prost::alloc::vec::Vec<LeaseVersion>,
+    #[prost(fixed64, repeated, tag = "4")]
+    pub wanted: ::prost::alloc::vec::Vec<u64>,
+    /// Also asks for a page of all leases, from this one on.
+    #[prost(fixed64, optional, tag = "5")]
+    pub all_from: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeaseAnswer {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// From the leader: a read index, and the renewals that must go through the log instead.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub closed: ::prost::alloc::vec::Vec<LeaseVersion>,
+    #[prost(message, repeated, tag = "5")]
+    pub ages: ::prost::alloc::vec::Vec<RenewalAge>,
+    /// Where the next page begins.
+    #[prost(fixed64, optional, tag = "6")]
+    pub next_from: ::core::option::Option<u64>,
+    /// The sender may not know of older renewals.
+    #[prost(uint64, tag = "7")]
+    pub horizon_ms: u64,
+    /// The sender has led the term before.
+    #[prost(bool, tag = "8")]
+    pub is_complete: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewalAge {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub set_by: u64,
+    #[prost(uint64, tag = "3")]
+    pub age_ms: u64,
 }
 /// The state after one entry, as its sender describes it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -91,6 +91,10 @@ mod tests {
             Plant::BookmarkBeforeChanges,
             Plant::DeposedLeaderEndsLeases,
             Plant::LeaseBeginsAgain,
+            Plant::UnconfirmedRenewal,
+            Plant::RenewalsNotTakenOver,
+            Plant::ElectionRenewsLeases,
+            Plant::RenewalAfterIdle,
         ];
         let in_access = [
             Plant::RevokeUnchecked,

@@ -1,15 +1,19 @@
-//! The leases of the store: every node counts their time, and the one that leads ends them, as `service/leases.rs` has it
-//! done.
+//! The leases of the store: every node counts their time, and the one that leads ends them, as `service/lease_keeper.rs` has it
+//! done. Active leases are renewed in memory.
+
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use kuberaft_core::kv::{Command, KnownLeader, LogProgress};
+use kuberaft_core::kv::{Action, Command, KnownLeader, LogProgress};
+use kuberaft_raft::{LeaseCall, LeaseVersion};
 use kuberaft_replica::parts::turn::Request;
-use kuberaft_types::Instant;
+use kuberaft_types::{Instant, LeaseId};
 
 use crate::agenda::SimEvent;
-use crate::clients::Token;
+use crate::clients::{ClientCall, Ending, Reply, Token};
 use crate::cluster::Cluster;
 
 /// Between two looks at the leases.
@@ -21,7 +25,99 @@ const HELD_UP_MAX: Duration = Duration::from_secs(5);
 /// Between two looks whether it still is.
 const HELD_UP_STEP: Duration = Duration::from_millis(10);
 
+/// A renewal that waits for the leader's confirmation.
+pub(super) struct Renewing {
+    lease: LeaseVersion,
+    arrived: Instant,
+    /// The entry that it needs if memory will not do.
+    command: Bytes,
+}
+
 impl Cluster {
+    /// Returns the request for a client's write: one for the memory, if it renews an active lease.
+    pub(super) fn write_request(
+        &mut self,
+        node: usize,
+        token: Token,
+        command: Bytes,
+    ) -> Request<crate::node::Tokens> {
+        let (arrived, timeout) = (self.now, self.clients.workload.timeout);
+        // The service checks permissions around a renewal. Here only apply does, so tenants use the log.
+        let asked = match self.clients.asking(token).map(|asking| &asking.question) {
+            Some(ClientCall::Write(Command { action: Action::Renew(leases), .. }))
+                if !self.setup.has_tenants =>
+            {
+                leases.first().copied()
+            }
+            _ => None,
+        };
+        let process = self.process(node);
+        let Some(lease) = asked.and_then(|id| process.store.read()?.active_lease(id)) else {
+            return Request::Write { command, timeout, reply: token };
+        };
+        process.renewing.insert(token, Renewing { lease, arrived, command });
+        let call = Box::new(LeaseCall { renewed: vec![lease], ..LeaseCall::default() });
+        Request::Leases { call, timeout, reply: token }
+    }
+
+    /// Acknowledges a renewal that counts, and logs any other. Returns false if `token` is not one.
+    pub(super) fn end_renewal(&mut self, node: usize, token: Token, is_confirmed: bool) -> bool {
+        let (now, timeout) = (self.now, self.clients.workload.timeout);
+        let process = self.process(node);
+        let Some(Renewing { lease, arrived, command }) = process.renewing.remove(&token) else {
+            return false;
+        };
+        let counts =
+            is_confirmed && process.dispatcher.core().renewals().has_renewed(lease, &process.store());
+        let left = arrived.after(timeout).since(now);
+        if !counts && !left.is_zero() {
+            process.requests.push_back(Request::Write { command, timeout: left, reply: token });
+            self.wake(node);
+            return true;
+        }
+        let applied = process.applied();
+        if let Some(asking) = self.clients.asking(token).filter(|_| counts) {
+            let checked = self.invariants.renewed(lease.id, arrived, asking.known, applied);
+            self.check(checked);
+        }
+        // The clients compare responses with entries, and this one has none.
+        self.answer(node, token, Reply::Ended(Ending::Unknown));
+        true
+    }
+
+    /// Cuts the leader off until there is another. Returns whether all nodes follow that one by `limit`.
+    pub(super) fn depose_leader(&mut self, limit: Instant) -> bool {
+        let Some(leader) = self.leader() else { return false };
+        let elections = self.invariants.elections();
+        self.network.split(|node| node == leader);
+        self.run_until(limit, |cluster| cluster.invariants.elections() > elections);
+        self.network.mend();
+        self.run_until(limit, Self::is_led)
+    }
+
+    /// An abandoned lease ends although no leader lasts as long as its TTL. The cluster must be calm, and its members must not change.
+    pub(super) fn must_end_lease_among_elections(&mut self, patience: Duration) {
+        const LEASE: LeaseId = LeaseId(u64::MAX);
+        const TTL_SECONDS: u64 = 4;
+        const REIGN: Duration = Duration::from_secs(3);
+        /// An election adds a second, and the checks half of one. So each reign counts for half of its time at least.
+        const REIGNS_MAX: u32 = 6;
+        let Some(leader) = self.leader().filter(|leader| self.running_members(*leader).len() >= 3) else {
+            return;
+        };
+        self.ask(leader, ClientCall::Write(Action::Grant { lease: LEASE, ttl_seconds: TTL_SECONDS }.into()));
+        for _ in 0..REIGNS_MAX {
+            self.run_to(self.now.after(REIGN));
+            if !self.invariants.lease_exists(LEASE) || !self.depose_leader(self.now.after(patience)) {
+                return;
+            }
+        }
+        self.report(
+            "a lease ends",
+            format!("a lease of {TTL_SECONDS} s has outlived {REIGNS_MAX} leaders of {REIGN:?} each"),
+        );
+    }
+
     pub(super) fn on_count_leases(&mut self, node: usize) {
         let incarnation = self.incarnation(node);
         self.add(self.now.after(COUNT_INTERVAL), SimEvent::CountLeases { node, incarnation });
@@ -33,9 +129,12 @@ impl Cluster {
         let leader = KnownLeader::new(id, status.term, status.leader, status.has_quorum);
         let state = process.store().view();
         let (commit_index, last_index) = (status.commit_index, status.last_log_index);
-        process
-            .leases
-            .observe(counted, LogProgress { commit_index, last_index, refuses: status.is_space_low });
+        let applied_index = process.applied();
+        process.leases.take_renewals();
+        process.leases.observe(
+            counted,
+            LogProgress { commit_index, last_index, applied_index, refuses: status.is_space_low },
+        );
         let actions = process.leases.count(counted, leader, &state);
         for action in actions {
             let command = Command::from(action).encode();

@@ -171,6 +171,7 @@ pub(super) struct Process {
     pub(super) store: SharedStore,
     pub(super) hub: WatchHub,
     pub(super) leases: LeaseTimer,
+    pub(super) renewing: BTreeMap<Token, crate::leases::Renewing>,
     pub(super) witnessed: WitnessedTime,
     /// When the hub will be told of changes, if there are any.
     pub(super) publishes_at: Option<Instant>,
@@ -226,12 +227,14 @@ impl Process {
             start_replica(recovered, settings, now);
         let snapshots = Snapshots::new(receiving);
         let hub = WatchHub::new(&apply.store());
+        let leases = LeaseTimer::new(dispatcher.core().renewals().clone());
         Self {
             dispatcher,
             log,
             apply,
             store,
-            leases: LeaseTimer::default(),
+            leases,
+            renewing: BTreeMap::new(),
             witnessed: WitnessedTime::default(),
             hub,
             publishes_at: None,

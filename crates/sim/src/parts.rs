@@ -250,7 +250,9 @@ impl Cluster {
             Task::AnswerRead(token, Err(refusal)) | Task::RefuseWrite(token, refusal) => {
                 let words = [13, node as u64, refusal.reason as u64];
                 self.trace.note(self.now, words, || Happening::Refused { node, refusal });
-                self.answer(node, token, Reply::Ended(refusal.into()));
+                if !self.end_renewal(node, token, false) {
+                    self.answer(node, token, Reply::Ended(refusal.into()));
+                }
             }
         }
     }

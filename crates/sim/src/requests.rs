@@ -82,15 +82,19 @@ impl Cluster {
             return;
         }
         process.waiting.insert(token);
-        process.requests.push_back(match command {
-            Some(command) => Request::Write { command, timeout, reply: token },
+        let request = match command {
+            Some(command) => self.write_request(node, token, command),
             None => Request::Read { timeout, reply: token },
-        });
+        };
+        self.process(node).requests.push_back(request);
         self.wake(node);
     }
 
     /// The request's task looks into the state and answers.
     pub(super) fn on_read_store(&mut self, node: usize, token: Token) {
+        if self.end_renewal(node, token, true) {
+            return;
+        }
         let asking = self.clients.asking(token);
         let Some(Asking { question: ClientCall::Read { request, .. }, .. }) = asking else { return };
         let process = self.machines[node].process.as_ref();

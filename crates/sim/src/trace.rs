@@ -235,6 +235,8 @@ impl fmt::Display for DisplayMessage<'_> {
                 let newest = digests.first().map_or(LogIndex(0), |(index, _)| *index);
                 write!(f, "state up to {newest}")
             }
+            Signal::LeaseQuestion(question) => write!(f, "{question:?}"),
+            Signal::LeaseAnswer(answer) => write!(f, "{answer:?}"),
         }
     }
 }
@@ -425,6 +427,8 @@ pub(super) fn words(message: &Message) -> u64 {
                 let newest = digests.first().map_or((0, 0), |(index, digest)| (index.0, digest.value));
                 (18, newest.0, newest.1)
             }
+            Signal::LeaseQuestion(question) => (19, question.id.0, question.term.0),
+            Signal::LeaseAnswer(answer) => (20, answer.id.0, answer.index.0),
         },
     };
     kind | a.wrapping_mul(0xff51_afd7_ed55_8ccd) ^ b.rotate_left(40)

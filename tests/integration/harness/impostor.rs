@@ -115,7 +115,7 @@ pub(crate) fn impersonate(
     let context =
         peers_context(local(node, node_id), cluster_id, Arc::new(|_| Vec::new()), Arc::new(|_, _| ()));
     service.run(ReplicaPort {
-        sink: Arc::new(|_, _| false),
+        sink: Arc::new(|_, messages| messages.len()),
         peers: Peers::new(context, runtime().handle().clone()),
         snapshots: Arc::new(NoSnapshots),
         administrator: Arc::new(Liar(claimed)),

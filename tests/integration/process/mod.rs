@@ -78,6 +78,7 @@ mod reclaim;
 mod recorded;
 mod recover;
 mod released;
+mod renewals;
 mod repeated_lock;
 mod report;
 mod rolled_back;

@@ -28,6 +28,38 @@ fn start_released(flags: &[&str]) -> Cluster {
     cluster
 }
 
+/// Leases that the Rust client renews at any member.
+struct Holders {
+    sessions: Vec<kuberaft_client::store::Session>,
+    _runtime: tokio::runtime::Runtime,
+}
+
+impl Holders {
+    fn start(cluster: &Cluster) -> Self {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let sessions = (0..12).map(|number| {
+            runtime.block_on(async {
+                let mut endpoints = cluster.addresses();
+                endpoints.rotate_left(number % 3);
+                let store = kuberaft_client::Store::connect(endpoints).await.unwrap();
+                store.session(std::time::Duration::from_secs(6)).await.unwrap()
+            })
+        });
+        Self { sessions: sessions.collect(), _runtime: runtime }
+    }
+
+    /// Waits until a lease that nobody renews has ended, and checks that none of the others has.
+    fn check(self, cluster: &Cluster) {
+        assert_eq!(request(&cluster.nodes[0], "PUT", "abandoned?ttl=8s", "", "").0, 200);
+        until("the abandoned lease ends", || {
+            (cluster.nodes[0].fetch("/v1/kv/abandoned").0 == 404).then_some(())
+        });
+        for session in &self.sessions {
+            assert_eq!(cluster.nodes[0].fetch(&format!("/v1/leases/{}", session.lease())).0, 200);
+        }
+    }
+}
+
 fn until_level(cluster: &Cluster, expected: FeatureLevel) {
     until("the cluster has the level of its members", || {
         let levels =
@@ -49,6 +81,7 @@ fn a_cluster_of_a_release_is_upgraded_member_by_member_under_load() {
     let before = cluster.nodes[0].put("large", vec![b'x'; 1 << 20]).unwrap().revision;
     cluster.nodes[0].put("large", "small").unwrap();
 
+    let holders = Holders::start(&cluster);
     let load = Load::start(&Plan::new(&cluster));
     load.progress(WRITES);
     for at in 0..3 {
@@ -69,6 +102,7 @@ fn a_cluster_of_a_release_is_upgraded_member_by_member_under_load() {
     until_level(&cluster, FEATURE_LEVEL);
     load.progress(WRITES);
     load.stop().check(&cluster.nodes);
+    holders.check(&cluster);
 
     assert_eq!(leased(&cluster), first, "the outcome is remembered");
     for node in &cluster.nodes {
@@ -87,6 +121,7 @@ fn a_rollback_under_load_keeps_every_write_and_its_outcome() {
     let released_level = cluster.nodes[0].status().unwrap().feature_level;
     until_level(&cluster, released_level);
     let wrapper = cluster.nodes[0].wrapper.clone();
+    let holders = Holders::start(&cluster);
     let load = Load::start(&Plan::new(&cluster));
     // Each member leads after its restart, so each version leads the other.
     let replace_all = |cluster: &mut Cluster, wrapper: &[String]| {
@@ -115,6 +150,7 @@ fn a_rollback_under_load_keeps_every_write_and_its_outcome() {
     replace_all(&mut cluster, &wrapper);
     assert_eq!(levels(&cluster), [(released_level, released_level); 3]);
     load.stop().check(&cluster.nodes);
+    holders.check(&cluster);
     assert_eq!(leased(&cluster), first, "the outcome is remembered");
     converge(&cluster);
 }

@@ -71,5 +71,5 @@ export class Flights {
 export function toneOf(message: string): Tone {
   if (/^Heartbeat|StateDigests/.test(message)) return 'beat';
   if (/Refused|Rejected|Removed|LostData/.test(message)) return 'no';
-  return /Granted|Appended|ReadIndexAt|Forwarded/.test(message) ? 'yes' : 'ask';
+  return /Granted|Appended|ReadIndexAt|Forwarded|LeaseAnswer/.test(message) ? 'yes' : 'ask';
 }

@@ -12,6 +12,8 @@ use super::{
 
 /// Work that a thread may do while others wait for it: a few hundred microseconds.
 const BRIEF: u64 = 8_192;
+/// Work that takes less time than waking a thread for it.
+const LIGHT: u64 = 512;
 /// Comparing this many bytes costs as much as scanning a row.
 const BYTES_PER_ROW: u64 = 512;
 /// An upper bound for the size of a value.
@@ -36,6 +38,12 @@ impl View {
     #[must_use]
     pub fn is_brief_txn(&self, txn: &Txn) -> bool {
         self.spend_on_txn(txn, BRIEF).is_some()
+    }
+
+    /// Whether a transaction scans so little that any thread may apply it, whichever branches it takes.
+    #[must_use]
+    pub fn is_light_txn(&self, txn: &Txn) -> bool {
+        self.spend_on_txn(txn, LIGHT).is_some()
     }
 
     /// The most memory that reading a range takes: the list of its rows, and their sort.
@@ -162,7 +170,7 @@ impl BriefWork {
             | Action::SetQuota(_)
             | Action::Grant { .. }
             | Action::Renew(_)
-            | Action::NoteRemaining(_) => Some(left),
+            | Action::NoteRemaining { .. } => Some(left),
         });
         self.0.is_some()
     }

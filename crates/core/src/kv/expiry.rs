@@ -3,18 +3,22 @@
 //! On each node, a lease's time begins when the node applies the entry that granted or renewed it. That is never before the
 //! client sent its request, so no lease ends early, whichever node leads. A new leader continues to count and does not give
 //! each lease its whole time again. Only a node that restarts must begin again. For that case, the leader notes in the log
-//! how much time is left of leases that nobody renews.
+//! how much time is left of leases that nobody renews. Until then, [renewals in memory](super::renewals) extend a lease too.
 //!
 //! The clock runs only while clients could renew: a leader is known, and the log accepts and commits entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kuberaft_raft::LeaseVersion;
 use kuberaft_types::{Instant, LeaseId, LogIndex, NodeId, Term};
 
-use super::{Action, LeaseRecord, View};
+use super::renewals::CountTime;
+use super::{Action, LeaseRecord, RENEWAL_LEVEL, RenewalTable, Renewals, View};
 
-/// Most leases that one count looks at, and so the most that one entry ends. Clients' requests wait for both.
+/// Most leases that one count looks at. Clients' requests wait for it.
+const LOOKS_MAX: usize = 1_024;
+/// Most leases that one count ends or notes. Clients' writes wait for those entries.
 const LEASES_MAX: usize = 200;
 /// An entry that deletes this many keys ends no further lease.
 const KEYS_MAX: usize = 4_096;
@@ -63,6 +67,8 @@ pub struct LogProgress {
     pub commit_index: LogIndex,
     /// Last entry of the node's log.
     pub last_index: LogIndex,
+    /// The state of the count has at least the entries up to this one.
+    pub applied_index: LogIndex,
     /// Whether the node accepts no entries, or has refused a renewal since the previous count.
     pub refuses: bool,
 }
@@ -86,6 +92,13 @@ pub struct LeaseTimer {
     queue: BTreeSet<(Instant, LeaseId)>,
     /// Where the search for revoked leases continues, while one is under way.
     search_from: Option<LeaseId>,
+    renewals: Renewals,
+    /// The renewals that begin at the next count.
+    taken: Option<CountTime>,
+    /// As `search_from`, in `renewals`.
+    renewals_from: Option<LeaseId>,
+    /// Whether the latest count was a leader's, which knew of all renewals. Only that one looks at the queue.
+    decides: bool,
 }
 
 #[derive(Debug)]
@@ -102,14 +115,23 @@ struct Countdown {
 /// What a leader has to propose.
 #[derive(Debug, Default)]
 struct DueLeases {
-    /// Whether this node will propose them.
-    leads: bool,
     ended: Vec<(LeaseId, LogIndex)>,
     keys: usize,
     idle: Vec<(LeaseId, LogIndex, u64)>,
 }
 
 impl LeaseTimer {
+    /// A timer that also counts these renewals.
+    #[must_use]
+    pub fn new(renewals: Renewals) -> Self {
+        Self { renewals, ..Self::default() }
+    }
+
+    /// Lets the renewals in memory so far begin at the next count. Call it before reading the time for that count.
+    pub fn take_renewals(&mut self) {
+        self.taken.get_or_insert_with(|| self.renewals.lock().cut());
+    }
+
     /// Excludes the time since the previous count if renewals were refused meanwhile, or if entries waited and none was
     /// committed. Call it before each [`LeaseTimer::count`].
     pub fn observe(&mut self, now: Instant, progress: LogProgress) {
@@ -126,18 +148,27 @@ impl LeaseTimer {
     pub fn count(&mut self, now: Instant, leader: KnownLeader, state: &View) -> Vec<Action> {
         if state.access().follow().is_passive() {
             // Renewals go to the source, or clients are moving. All countdowns begin again afterwards.
-            *self = Self { counted_to: now, ..Self::default() };
+            self.renewals.lock().set_clock(self.clock, self.taken.take());
+            *self = Self { counted_to: now, clock: self.clock, ..Self::new(self.renewals.clone()) };
             return Vec::new();
         }
+        let leads = matches!(leader, KnownLeader::This(_));
+        self.decides = leads && !self.renewals.lock().is_taking_over();
+        if leads && !self.decides {
+            // The ages that it collects would otherwise be out of date when it uses them.
+            self.counted_to = self.counted_to.max(now);
+        }
         self.move_clock(now, leader);
+        self.renewals.lock().set_clock(self.clock, self.taken.take());
         if std::mem::replace(&mut self.had_no_leases, state.lease_count() == 0) {
             self.counted_to = now;
         }
         self.learn(state);
         self.forget_revoked(state);
-        let mut due = DueLeases { leads: matches!(leader, KnownLeader::This(_)), ..DueLeases::default() };
-        for _ in 0..LEASES_MAX {
-            if due.keys < KEYS_MAX
+        self.forget_renewals(state);
+        let mut due = DueLeases::default();
+        for _ in 0..LOOKS_MAX {
+            if due.has_room()
                 && self.has_due_lease()
                 && let Some((_, id)) = self.queue.pop_first()
             {
@@ -146,30 +177,29 @@ impl LeaseTimer {
                 break;
             }
         }
-        if let KnownLeader::This(term) = leader { due.into_actions(term) } else { Vec::new() }
+        due.into_actions(self.term, state)
     }
 
     /// Whether the last count has left leases whose time has come, or revoked ones that are not forgotten yet.
     #[must_use]
     pub fn is_behind(&self) -> bool {
-        self.has_due_lease() || self.search_from.is_some()
+        self.has_due_lease() || self.search_from.is_some() || self.renewals_from.is_some()
     }
 
     fn has_due_lease(&self) -> bool {
-        self.queue.first().is_some_and(|(at, _)| *at <= self.clock)
+        self.decides && self.queue.first().is_some_and(|(at, _)| *at <= self.clock)
     }
 
-    /// How long a lease still lives; zero if it is about to end. `None` if there is no such lease.
+    /// How long a lease still lives; zero if it is about to end. `None` if there is no such lease. A follower must first have
+    /// asked its leader for the lease's last renewal.
     #[must_use]
     pub fn remaining(&self, id: LeaseId, state: &View) -> Option<Duration> {
         let lease = state.lease(id)?.record();
         // Of a later change it will only learn when it counts: the time of the lease must not begin before that.
         let known = self.countdowns.get(&id).filter(|known| known.set_by == lease.index);
-        Some(
-            known.map_or(Duration::from_secs(lease.remaining_seconds), |known| {
-                known.ends_at.since(self.clock)
-            }),
-        )
+        let counted = known
+            .map_or(Duration::from_secs(lease.remaining_seconds), |known| known.ends_at.since(self.clock));
+        Some(TimeLeft::of(lease, counted, &self.renewals.lock()).assumed)
     }
 
     fn move_clock(&mut self, now: Instant, leader: KnownLeader) {
@@ -230,6 +260,15 @@ impl LeaseTimer {
         }
     }
 
+    /// The same for the renewals in memory.
+    fn forget_renewals(&mut self, state: &View) {
+        let ended = (self.renewals.lock().len() as u64).saturating_sub(state.lease_count());
+        let is_due = ended * LEASES_PER_REVOKED > state.lease_count();
+        let from = self.renewals_from.or(is_due.then_some(LeaseId(0)));
+        self.renewals_from =
+            from.and_then(|from| self.renewals.forget_ended(from, state, self.progress.applied_index));
+    }
+
     /// Looks at a lease whose time in the queue has come.
     fn look_at(&mut self, id: LeaseId, state: &View, due: &mut DueLeases) {
         let Some(countdown) = self.countdowns.get_mut(&id) else { return };
@@ -237,26 +276,57 @@ impl LeaseTimer {
             self.countdowns.remove(&id);
             return;
         };
-        let (left, remaining_seconds) =
-            (countdown.ends_at.since(self.clock), lease.record().remaining_seconds);
+        // Locked until the lease is closed, so that no renewal comes between.
+        let mut renewals = self.renewals.lock();
+        let left = TimeLeft::of(lease.record(), countdown.ends_at.since(self.clock), &renewals);
+        let remaining_seconds = lease.record().remaining_seconds;
         let noted_at_left =
             Duration::from_secs(remaining_seconds).saturating_sub(note_interval(remaining_seconds));
-        countdown.queued_at = if left == Duration::ZERO {
+        let seconds = left.assumed.as_secs() + 1;
+        let proposed = due.len();
+        let wait = if left.assumed == Duration::ZERO {
             due.ended.push((id, countdown.set_by));
             due.keys += lease.key_count();
-            self.clock.after(RETRY)
+            RETRY
         } else if remaining_seconds < NOTED_SECONDS_MIN {
-            countdown.ends_at
-        } else if left > noted_at_left {
+            left.assumed
+        } else if left.known > noted_at_left {
             // It was renewed since it was put into the queue.
-            self.clock.after(left.saturating_sub(noted_at_left))
+            left.known.saturating_sub(noted_at_left)
+        } else if seconds >= lease.record().ttl_seconds {
+            // A note of its whole time would leave it active.
+            RETRY
         } else {
-            let seconds = left.as_secs() + 1;
             due.idle.push((id, countdown.set_by, seconds));
-            countdown.proposed_seconds = due.leads.then_some(seconds);
-            countdown.ends_at.min(self.clock.after(NOTE_INTERVAL_MAX))
+            countdown.proposed_seconds = Some(seconds);
+            countdown.ends_at = self.clock.after(left.assumed);
+            left.assumed.min(NOTE_INTERVAL_MAX)
         };
+        if due.len() > proposed && state.rules().closes_leases() {
+            renewals.close(LeaseVersion { id, set_by: countdown.set_by });
+        }
+        countdown.queued_at = self.clock.after(wait);
         self.queue.insert((countdown.queued_at, id));
+    }
+}
+
+/// How long a lease still lives.
+struct TimeLeft {
+    /// By its last known renewal. It decides when the time is noted, so that a series of horizons extends a lease only once.
+    known: Duration,
+    /// Also by a renewal that the leader may have missed.
+    assumed: Duration,
+}
+
+impl TimeLeft {
+    /// `counted` is what is left by the log. The note of an idle lease has accounted for the renewals in memory.
+    fn of(lease: &LeaseRecord, counted: Duration, renewals: &RenewalTable) -> Self {
+        if !lease.is_active() {
+            return Self { known: counted, assumed: counted };
+        }
+        let left_at = |age| Duration::from_secs(lease.ttl_seconds).saturating_sub(age);
+        let known = counted.max(renewals.age(lease.id).map_or_default(left_at));
+        Self { known, assumed: known.max(left_at(renewals.horizon())) }
     }
 }
 
@@ -266,9 +336,18 @@ fn note_interval(remaining_seconds: u64) -> Duration {
 }
 
 impl DueLeases {
-    fn into_actions(self, term: Term) -> Vec<Action> {
+    fn len(&self) -> usize {
+        self.ended.len() + self.idle.len()
+    }
+
+    fn has_room(&self) -> bool {
+        self.len() < LEASES_MAX && self.keys < KEYS_MAX
+    }
+
+    fn into_actions(self, term: Term, state: &View) -> Vec<Action> {
         let ended = (!self.ended.is_empty()).then_some(Action::Expire { term, leases: self.ended });
-        let idle = (!self.idle.is_empty()).then_some(Action::NoteRemaining(self.idle));
+        let term = (state.level >= RENEWAL_LEVEL).then_some(term);
+        let idle = (!self.idle.is_empty()).then_some(Action::NoteRemaining { term, times: self.idle });
         ended.into_iter().chain(idle).collect()
     }
 }
@@ -320,7 +399,7 @@ mod tests {
     }
 
     fn note(set_by: u64, seconds: u64) -> Vec<Action> {
-        vec![Action::NoteRemaining(vec![(LEASE, LogIndex(set_by), seconds)])]
+        vec![Action::NoteRemaining { term: None, times: vec![(LEASE, LogIndex(set_by), seconds)] }]
     }
 
     #[test]
@@ -344,13 +423,13 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_looks_at_many_ended_leases_in_several_steps() {
+    fn a_leader_looks_at_many_ended_leases_in_several_steps() {
         let mut node = Node::new();
         for id in 0..LEASES_MAX as u64 {
             node.apply(Action::Grant { lease: LeaseId(100 + id), ttl_seconds: 100 });
         }
         for is_behind in [true, false] {
-            node.count(101, KnownLeader::Other(Term(1)));
+            node.lead(1, 101);
             assert_eq!(node.timer.is_behind(), is_behind);
         }
     }
@@ -428,7 +507,8 @@ mod tests {
 
     #[test]
     fn time_in_which_renewals_cannot_commit_does_not_count() {
-        let idle = LogProgress { commit_index: LogIndex(1), last_index: LogIndex(1), refuses: false };
+        let idle =
+            LogProgress { commit_index: LogIndex(1), last_index: LogIndex(1), ..LogProgress::default() };
         let waiting = LogProgress { last_index: LogIndex(2), ..idle };
         let left_after_a_minute = |progress: &dyn Fn(u64) -> LogProgress| {
             let mut node = Node::new();

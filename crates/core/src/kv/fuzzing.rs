@@ -116,7 +116,10 @@ fn lease_action(input: &mut Input<'_>) -> Action {
         }
         2 => {
             let set_by = LogIndex(input.byte().into());
-            Action::NoteRemaining(vec![(lease, set_by, input.number()), (LeaseId(2), set_by, 7)])
+            Action::NoteRemaining {
+                term: None,
+                times: vec![(lease, set_by, input.number()), (LeaseId(2), set_by, 7)],
+            }
         }
         3 => Action::Renew(vec![lease, LeaseId(2)]),
         4 => Action::TxnWithLease { ttl_seconds: u64::from(input.byte()) + 1, txn: txn(input, 0) },

@@ -182,6 +182,8 @@ pub(super) struct History {
 
 /// One of so many changes is a landmark.
 const LANDMARK_EVERY: u64 = 64;
+/// Most keys have changed only a few times, and finding a landmark costs as much as a step back.
+const STEPS_BEFORE_LANDMARK: usize = 4;
 
 /// Where a row is among the landmarks, if it is one. Its digest is as good as a random number.
 fn landmark_of(row: &Row) -> Option<(u64, RowRevision)> {
@@ -371,12 +373,15 @@ impl History {
     /// The row that the key of `newest` had at a revision, which must be remembered: `newest` itself, or one of those
     /// before it.
     pub(super) fn row_at<'a>(&'a self, newest: &'a Row, at: Revision) -> Option<&'a Row> {
-        if newest.mod_revision() <= at {
-            return Some(newest);
-        }
-        let mut row = self.landmark_after(newest.key(), at).unwrap_or(newest);
-        while row.mod_revision() > at {
-            row = self.before(row)?;
+        let mut row = newest;
+        for step in 0.. {
+            if row.mod_revision() <= at {
+                break;
+            }
+            let landmark =
+                if step == STEPS_BEFORE_LANDMARK { self.landmark_after(row.key(), at) } else { None };
+            row =
+                self.before(landmark.filter(|landmark| landmark.revision() < row.revision()).unwrap_or(row))?;
         }
         Some(row)
     }
@@ -384,14 +389,35 @@ impl History {
     /// The first landmark of a key above a revision.
     fn landmark_after(&self, key: &[u8], revision: Revision) -> Option<&Row> {
         let place = (digest_bytes(0, key), first_of(revision.next()));
-        self.landmarks.iter_from(&place).next().map(|(_, row)| row).filter(|row| row.key() == key)
+        self.landmarks.first_from(&place).map(|(_, row)| row).filter(|row| row.key() == key)
     }
 
     /// What the key of a row had before it, if that is remembered.
     pub(super) fn before(&self, row: &Row) -> Option<&Row> {
-        let (revision, changes) = (row.revision(), &self.chunk_of(row.revision()).changes);
-        let at = changes.binary_search_by_key(&revision, |change| change.row.revision()).ok()?;
-        changes[at].replaced.as_ref()
+        self.change_of(row)?.replaced.as_ref()
+    }
+
+    /// The change that made a row, if it is remembered.
+    pub(super) fn change_of(&self, row: &Row) -> Option<&RowChange> {
+        let revision = row.revision();
+        let changes = &self.chunk_of(revision).changes;
+        // Comparing pointers touches no other row. Only a copy of the row needs a search.
+        changes.iter().find(|change| change.row.is_same(row)).or_else(|| {
+            changes
+                .binary_search_by_key(&revision, |change| change.row.revision())
+                .ok()
+                .map(|at| &changes[at])
+        })
+    }
+
+    /// The remembered changes before one, the latest first.
+    pub(super) fn iter_before(&self, end: RowRevision) -> impl Iterator<Item = &RowChange> {
+        let chunks = std::iter::once(&self.last).chain(self.full.iter_before(Some(&end), |_| true));
+        let changes =
+            chunks.filter(move |chunk| chunk.first < end).flat_map(|chunk| chunk.changes.iter().rev());
+        changes
+            .skip_while(move |change| change.row.revision() >= end)
+            .take_while(|change| change.row.mod_revision() >= self.compacted)
     }
 
     /// The remembered changes from one on.

@@ -30,7 +30,7 @@ impl Lease {
     /// How many keys it has.
     #[must_use]
     pub fn key_count(&self) -> usize {
-        self.keys.sum()
+        self.keys.sum().count
     }
 
     /// The rows of its keys, by key.

@@ -215,7 +215,7 @@ impl Store {
                     self.set_remaining(at, *lease, u64::MAX, changes);
                 }
             }
-            Action::NoteRemaining(ref times) => {
+            Action::NoteRemaining { ref times, .. } => {
                 for &(lease, set_by, seconds) in times {
                     if self.lease(lease).is_some_and(|lease| lease.record().index == set_by) {
                         self.set_remaining(at, lease, seconds, changes);

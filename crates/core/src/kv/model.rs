@@ -302,7 +302,7 @@ impl Model {
                     });
                 }
             }
-            Action::NoteRemaining(times) => {
+            Action::NoteRemaining { times, .. } => {
                 for (lease, set_by, seconds) in times {
                     if let Some(lease) = self.leases.get_mut(lease).filter(|lease| lease.index == *set_by) {
                         lease.remaining_seconds = lease.ttl_seconds.min(*seconds);

@@ -1,5 +1,7 @@
 //! Reading ranges of keys, now and at earlier revisions.
 
+mod queue;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -200,7 +202,7 @@ impl Sort {
 
 impl View {
     /// Reads a range. By key and without a filter, it takes time for the rows that are returned, and not for those in the
-    /// range. For an earlier revision, the changes since then add to that.
+    /// range. For an earlier revision, the keys of the range that were created or deleted since add to that.
     ///
     /// # Errors
     /// The revision is compacted, or yet to come.
@@ -224,6 +226,15 @@ impl View {
         }
         let limit =
             usize::try_from(if *limit == 0 { count } else { count.min(*limit) }).unwrap_or(usize::MAX);
+        if end.main > self.revision() {
+            if sort.is_none() && *filter == Filter::default() {
+                let rows = collect_up_to(self.rows_from(keys.first()).cloned(), limit);
+                return RangeResult { more: count > rows.len() as u64, rows, count };
+            }
+            if let Some(found) = self.queue_end(request, count) {
+                return found;
+            }
+        }
         let rows = if *sort == Some(Sort { by: SortBy::Key, descending: true }) {
             let newest = self.newest_rows_backwards(keys, end.main <= self.revision());
             Box::new(newest.filter_map(move |newest| self.row_before(newest, end)))
@@ -266,14 +277,19 @@ impl View {
 
     fn count_before(&self, keys: &Keys, end: RowRevision) -> u64 {
         let now = self.count(keys);
-        if self.revision().0 - end.main.prev().0 > now {
-            return self.rows_before(keys, end).count() as u64;
+        if end.main > self.revision() {
+            return now;
         }
-        // Undo what happened since. In between, the number may be below 0.
-        let since = self.changes_since(end.main).skip_while(|change| change.row().revision() < end);
-        since.filter(|change| keys.contains(change.row().key())).fold(now, |count, change| {
-            let (before, after) = (change.previous().is_some(), !change.row().is_deletion());
-            count.wrapping_add(before.into()).wrapping_sub(after.into())
+        let has_deletions = self.history_counts(end.main.prev()).0.deletions > 0;
+        // An update changes no count. In between, the number may be below 0.
+        self.newest_rows_where(keys, |sum| sum.toggled >= end.main).fold(now, |count, newest| {
+            let created = newest.create_revision();
+            let was_there = match newest.is_deletion() {
+                false if created < end.main => true,
+                false if created > end.main && !has_deletions => false,
+                _ => self.row_before(newest, end).is_some(),
+            };
+            count.wrapping_add(was_there.into()).wrapping_sub((!newest.is_deletion()).into())
         })
     }
 }

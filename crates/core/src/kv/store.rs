@@ -49,7 +49,7 @@ impl Store {
     /// Whether a command does nothing in an entry of this term.
     #[must_use]
     pub fn ignores(&self, command: &Command, entry_term: Term) -> bool {
-        self.rules().ignores(command.is_void(entry_term))
+        self.rules().ignores(command.is_void(entry_term, self.level))
     }
 
     /// Takes the place of this store with its rules, and returns it.

@@ -101,7 +101,7 @@ impl View {
                 | Action::Compact(_)
                 | Action::SetQuota(_)
                 | Action::Expire { .. }
-                | Action::NoteRemaining(_) => (Need::Action(action), Principal::Member),
+                | Action::NoteRemaining { .. } => (Need::Action(action), Principal::Member),
             },
         };
         let principal = principal.as_ref().unwrap_or(&unnamed);

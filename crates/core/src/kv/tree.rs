@@ -20,7 +20,7 @@ pub(super) trait Keyed: Clone {
     type Key: Ord + ?Sized;
     /// A key that inner nodes keep after its entry is gone. Clones should share it.
     type OwnedKey: Borrow<Self::Key> + Clone;
-    /// What the tree sums up. It may wrap around.
+    /// What the tree sums up. It may wrap around, or hold bounds that a subtraction leaves as they are.
     type Sum: Copy + Default + AddAssign + SubAssign;
 
     fn key(&self) -> &Self::Key;
@@ -34,6 +34,11 @@ pub(super) trait Keyed: Clone {
     /// touches the memory of hardly any other entry.
     fn tag(_key: &Self::Key) -> Option<u8> {
         None
+    }
+
+    /// Whether a bound in `sum` is worth finding anew, now that this entry has replaced another.
+    fn loosens(&self, _replaced: &Self, _sum: &Self::Sum) -> bool {
+        false
     }
 }
 
@@ -135,40 +140,37 @@ impl<E: Keyed> Tree<E> {
     }
 
     /// All entries, by rising key.
-    pub(super) fn iter(&self) -> Entries<'_, E> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &E> {
         self.entries(None, |_| true)
     }
 
     /// The entries from a key on, by rising key.
-    pub(super) fn iter_from(&self, key: &E::Key) -> Entries<'_, E> {
+    pub(super) fn iter_from<'a>(&'a self, key: &E::Key) -> impl Iterator<Item = &'a E> + use<'a, E> {
         self.entries(Some(key), |_| true)
     }
 
-    /// Those of them that add something to the sum. Does not visit subtrees that add nothing.
-    pub(super) fn iter_summed_from(&self, key: &E::Key) -> Entries<'_, E>
-    where
-        E::Sum: PartialEq,
-    {
-        self.entries(Some(key), |sum| *sum != E::Sum::default())
+    /// As [`Tree::iter_from`], but it may pass over subtrees whose sums are not wanted.
+    pub(super) fn iter_where<F: Fn(&E::Sum) -> bool>(&self, key: &E::Key, is_wanted: F) -> Entries<'_, E, F> {
+        self.entries(Some(key), is_wanted)
     }
 
-    fn entries(&self, from: Option<&E::Key>, is_wanted: fn(&E::Sum) -> bool) -> Entries<'_, E> {
+    fn entries<F: Fn(&E::Sum) -> bool>(&self, from: Option<&E::Key>, is_wanted: F) -> Entries<'_, E, F> {
         let mut entries = Entries { above: Vec::new(), leaf: [].iter(), is_wanted };
         entries.descend(&self.root, from);
         entries
     }
 
-    /// The entries below `end` whose sums are wanted, by falling key. Does not visit subtrees whose sums are not.
-    pub(super) fn iter_before(
-        &self,
+    /// The entries below `end`, by falling key. It may pass over subtrees whose sums are not wanted.
+    pub(super) fn iter_before<'a>(
+        &'a self,
         end: Option<&E::Key>,
         is_wanted: fn(&E::Sum) -> bool,
-    ) -> impl Iterator<Item = &E> {
+    ) -> impl Iterator<Item = &'a E> + use<'a, E> {
         let mut rest = Entries { above: Vec::new(), leaf: [].iter(), is_wanted };
         rest.descend_before(&self.root, end);
         std::iter::from_fn(move || {
             loop {
-                if let Some(entry) = rest.leaf.rfind(|entry| is_wanted(&entry.sum())) {
+                if let Some(entry) = rest.leaf.next_back() {
                     return Some(entry);
                 }
                 match rest.above.last_mut()?.rfind(|subtree| is_wanted(&subtree.sum)) {
@@ -243,9 +245,7 @@ impl<E: Keyed> Tree<E> {
             let TreeNode::Inner(subtrees) = Arc::make_mut(&mut self.root) else {
                 unreachable!("an inner node")
             };
-            let mut sum = self.sum;
-            sum -= right.sum;
-            subtrees.extend([Subtree { from: right.from.clone(), sum, node: left }, right]);
+            subtrees.extend([Subtree { from: right.from.clone(), sum: left.sum(), node: left }, right]);
         }
         put
     }
@@ -279,19 +279,24 @@ fn sum_of<S: Default + AddAssign>(sums: impl Iterator<Item = S>) -> S {
 }
 
 /// What [`Tree::put`] did.
-pub(super) struct Put<E> {
+pub(super) struct Put<E: Keyed> {
     /// What the tree holds now.
     pub(super) entry: E,
     /// What it held before.
     pub(super) replaced: Option<E>,
+    /// Their sums, which each node on the path needs.
+    added: E::Sum,
+    removed: E::Sum,
 }
 
 impl<E: Keyed> Put<E> {
+    fn new(entry: E, replaced: Option<E>) -> Self {
+        Self { added: entry.sum(), removed: replaced.as_ref().map_or_default(E::sum), entry, replaced }
+    }
+
     fn add_to(&self, total: &mut E::Sum) {
-        if let Some(replaced) = &self.replaced {
-            *total -= replaced.sum();
-        }
-        *total += self.entry.sum();
+        *total -= self.removed;
+        *total += self.added;
     }
 }
 
@@ -331,8 +336,12 @@ impl<E: Keyed> TreeNode<E> {
                 let subtree = &mut subtrees[at];
                 let (put, split) = Arc::make_mut(&mut subtree.node).put(key, make);
                 put.add_to(&mut subtree.sum);
+                if split.is_some()
+                    || put.replaced.as_ref().is_some_and(|replaced| put.entry.loosens(replaced, &subtree.sum))
+                {
+                    subtree.sum = subtree.node.sum();
+                }
                 let Some(right) = split else { return (put, None) };
-                subtree.sum -= right.sum;
                 let split = insert_item(subtrees, at + 1, right);
                 (put, split.map(|right| Subtree::new(Self::Inner(right))))
             }
@@ -426,10 +435,10 @@ impl<E: Keyed> Leaf<E> {
         let entry = make(there.as_deref());
         let Some(there) = there else {
             let split = self.add(entry.clone());
-            return (Put { entry, replaced: None }, split);
+            return (Put::new(entry, None), split);
         };
         let replaced = Some(mem::replace(there, entry.clone()));
-        (Put { entry, replaced }, None)
+        (Put::new(entry, replaced), None)
     }
 
     /// Adds an entry whose key is not there. Returns the right half if the leaf has to split.
@@ -509,7 +518,7 @@ fn refill<E: Keyed>(subtrees: &mut Vec<Subtree<E>>, at: usize) {
     };
     if !is_merged {
         right = Subtree::new(Arc::unwrap_or_clone(right.node));
-        left.sum -= right.sum;
+        left.sum = left.node.sum();
         subtrees.insert(at + 1, right);
     }
 }
@@ -531,15 +540,15 @@ fn merge<T>(left: &mut Vec<T>, right: &mut Vec<T>) -> bool {
 }
 
 /// Entries of a [`Tree`] by rising key.
-pub(super) struct Entries<'a, E: Keyed> {
+pub(super) struct Entries<'a, E: Keyed, F> {
     /// What follows in each inner node from the root down.
     above: Vec<slice::Iter<'a, Subtree<E>>>,
     leaf: slice::Iter<'a, E>,
-    /// Whether entries with such a sum are wanted.
-    is_wanted: fn(&E::Sum) -> bool,
+    /// Whether a subtree with such a sum is visited.
+    is_wanted: F,
 }
 
-impl<'a, E: Keyed> Entries<'a, E> {
+impl<'a, E: Keyed, F> Entries<'a, E, F> {
     /// As [`Entries::descend`], but keeps what precedes the key.
     fn descend_before(&mut self, mut node: &'a TreeNode<E>, key: Option<&E::Key>) {
         loop {
@@ -578,12 +587,12 @@ impl<'a, E: Keyed> Entries<'a, E> {
     }
 }
 
-impl<'a, E: Keyed> Iterator for Entries<'a, E> {
+impl<'a, E: Keyed, F: Fn(&E::Sum) -> bool> Iterator for Entries<'a, E, F> {
     type Item = &'a E;
 
     fn next(&mut self) -> Option<&'a E> {
         loop {
-            if let Some(entry) = self.leaf.find(|entry| (self.is_wanted)(&entry.sum())) {
+            if let Some(entry) = self.leaf.next() {
                 return Some(entry);
             }
             match self.above.last_mut()?.find(|subtree| (self.is_wanted)(&subtree.sum)) {

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use super::RENEWAL_LEVEL;
 use bytes::Bytes;
 use kuberaft_types::{Condition, FeatureLevel, IdempotencyKey, LeaseId, LogIndex, Revision, Term};
 use smallvec::SmallVec;
@@ -66,7 +67,13 @@ pub enum Action {
     Renew(Vec<LeaseId>),
     /// Note how many seconds leases still live, so that a node that starts does not give them their whole time again.
     /// Each is named with the entry that last set its time. If that is another one by now, nothing is noted.
-    NoteRemaining(Vec<(LeaseId, LogIndex, u64)>),
+    NoteRemaining {
+        /// The term of the leader that proposes it, from [`RENEWAL_LEVEL`] on. It does nothing in an entry of another term, whose
+        /// leader may have renewed the leases in memory.
+        term: Option<Term>,
+        /// The leases, those entries, and the seconds.
+        times: Vec<(LeaseId, LogIndex, u64)>,
+    },
 }
 
 /// Operations that take effect together or not at all.
@@ -337,10 +344,17 @@ impl Txn {
 }
 
 impl Command {
-    /// Whether it does nothing in an entry of this term.
+    /// Whether it does nothing in an entry of this term, at this feature level.
     #[must_use]
-    pub fn is_void(&self, entry_term: Term) -> bool {
-        matches!(self.action, Action::Expire { term, .. } if term != entry_term)
+    pub fn is_void(&self, entry_term: Term, level: FeatureLevel) -> bool {
+        match &self.action {
+            Action::Expire { term, .. } | Action::NoteRemaining { term: Some(term), .. } => {
+                *term != entry_term
+            }
+            // It was proposed before the level rose.
+            Action::NoteRemaining { term: None, times } => level >= RENEWAL_LEVEL && !times.is_empty(),
+            _ => false,
+        }
     }
 }
 

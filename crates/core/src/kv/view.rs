@@ -3,16 +3,16 @@
 use std::sync::{Arc, OnceLock};
 
 use kuberaft_types::{FeatureLevel, LeaseId, LogIndex, Revision, RowRevision};
-use smallvec::SmallVec;
 
 use super::access::{InForce, TenantCount};
 use super::codec::{COMPACTION_BYTES, EntryFrames, LEASE_BYTES, QUOTA_BYTES};
-use super::digest::{digest_bytes, digest_quota, digest_state};
+use super::digest::{digest_quota, digest_state};
 use super::history::{ChangeCounts, History, RowSum};
+use super::index::KeySum;
 use super::lease::Leases;
 use super::outcomes::tables::OutcomeTables;
 use super::times::TimeMarks;
-use super::tree::{Keyed, Put, Tree};
+use super::tree::{Put, Tree};
 use super::values::ValueError;
 use super::{Keys, Lease, QuotaRecord, Row, RowChange, StateRecord, StoreRules};
 
@@ -45,29 +45,6 @@ pub struct View {
     pub(super) tenant_counts: Tree<TenantCount>,
     rows: RowSum,
     rules: StoreRules,
-}
-
-/// By key; counts the keys that are there.
-impl Keyed for Row {
-    type Key = [u8];
-    type OwnedKey = SmallVec<u8, 23>;
-    type Sum = usize;
-
-    fn key(&self) -> &[u8] {
-        self.key()
-    }
-
-    fn owned_key(&self) -> SmallVec<u8, 23> {
-        self.key().into()
-    }
-
-    fn sum(&self) -> usize {
-        usize::from(!self.is_deletion())
-    }
-
-    fn tag(key: &[u8]) -> Option<u8> {
-        Some(digest_bytes(0, key).to_le_bytes()[0])
-    }
 }
 
 /// Why the state of a revision cannot be read.
@@ -121,7 +98,7 @@ impl View {
     /// How many of these keys there are. Costs no more than [`View::get`], twice.
     #[must_use]
     pub fn count(&self, keys: &Keys) -> u64 {
-        let before = |key: &[u8]| self.keys.sum_before(key);
+        let before = |key: &[u8]| self.keys.sum_before(key).count;
         let count = match keys {
             Keys::One(key) => usize::from(self.get(key).is_some()),
             Keys::Range { from, to } => before(to).saturating_sub(before(from)),
@@ -132,23 +109,46 @@ impl View {
 
     /// What these keys hold, by key.
     pub fn rows<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = &'a Row> {
-        let rows = self.keys.iter_summed_from(keys.first());
-        rows.take_while(|row| keys.contains(row.key()))
+        self.rows_where(keys, |_| true)
+    }
+
+    /// As [`View::rows`], but it may pass over subtrees whose sums are not wanted.
+    pub(super) fn rows_where<'a>(
+        &'a self,
+        keys: &'a Keys,
+        is_wanted: impl Fn(&KeySum) -> bool,
+    ) -> impl Iterator<Item = &'a Row> {
+        self.newest_rows_where(keys, move |sum| sum.count > 0 && is_wanted(sum))
+            .filter(|row| !row.is_deletion())
+    }
+
+    /// What the keys from this one on hold. A caller that knows how many it wants saves a comparison for each.
+    pub(super) fn rows_from(&self, key: &[u8]) -> impl Iterator<Item = &Row> {
+        self.keys.iter_where(key, |sum| sum.count > 0).filter(|row| !row.is_deletion())
+    }
+
+    /// As [`View::rows_where`], with deletions that are remembered.
+    pub(super) fn newest_rows_where<'a>(
+        &'a self,
+        keys: &'a Keys,
+        is_wanted: impl Fn(&KeySum) -> bool,
+    ) -> impl Iterator<Item = &'a Row> {
+        self.keys.iter_where(keys.first(), is_wanted).take_while(|row| keys.contains(row.key()))
     }
 
     /// As [`View::rows`], with deletions that are remembered.
     pub(super) fn newest_rows<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = &'a Row> {
-        self.keys.iter_from(keys.first()).take_while(|row| keys.contains(row.key()))
+        self.newest_rows_where(keys, |_| true)
     }
 
-    /// The newest rows of a range by falling key, with or without the deletions that are remembered.
+    /// The newest rows of a range by falling key. Without `with_deletions`, it may leave out deletions.
     pub(super) fn newest_rows_backwards<'a>(
         &'a self,
         keys: &'a Keys,
         with_deletions: bool,
     ) -> impl Iterator<Item = &'a Row> {
         let end = if let Keys::Range { to, .. } = keys { Some(&to[..]) } else { None };
-        let rows = self.keys.iter_before(end, if with_deletions { |_| true } else { |keys| *keys > 0 });
+        let rows = self.keys.iter_before(end, if with_deletions { |_| true } else { |sum| sum.count > 0 });
         rows.take_while(|row| keys.contains(row.key()))
     }
 
@@ -215,6 +215,32 @@ impl View {
         self.history.iter_from(first)
     }
 
+    /// The remembered changes before one, the latest first.
+    pub(super) fn changes_before(&self, end: RowRevision) -> impl Iterator<Item = &RowChange> {
+        self.history.iter_before(end)
+    }
+
+    /// Returns the changes of `keys` from a revision on, in order, or `None` if there are more than `count_max`. It follows each changed
+    /// key back from the index, so the changes of other keys cost nothing. The revision must not be compacted.
+    pub(super) fn changes_of<'a>(
+        &'a self,
+        keys: &'a Keys,
+        from: Revision,
+        count_max: usize,
+    ) -> Option<Vec<&'a RowChange>> {
+        let mut changes = Vec::new();
+        for newest in self.newest_rows_where(keys, |sum| sum.changed >= from) {
+            let mut next = Some(newest);
+            while let Some(row) = next.filter(|row| row.mod_revision() >= from) {
+                let change = self.history.change_of(row).filter(|_| changes.len() < count_max)?;
+                changes.push(change);
+                next = change.replaced.as_ref();
+            }
+        }
+        changes.sort_by_cached_key(|change| change.row.revision());
+        Some(changes)
+    }
+
     /// Returns a view that has only the changes, from `from` on, which may be compacted. Nothing since may be swept yet.
     pub(super) fn history_from(&self, from: Revision) -> Self {
         Self { history: self.history.tail(from), rules: self.rules, ..Self::at(self.revision) }
@@ -274,7 +300,7 @@ impl View {
     /// Number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.keys.sum()
+        self.keys.sum().count
     }
 
     /// Whether there are no keys.
@@ -407,7 +433,7 @@ impl View {
         let there = |newest: Option<&Row>| {
             make(newest.filter(|newest| !newest.is_deletion())).stubbed(self.stub_bytes_min)
         };
-        let Put { entry: row, replaced } = self.keys.put(key, there);
+        let Put { entry: row, replaced, .. } = self.keys.put(key, there);
         let change = RowChange { row, replaced };
         self.leases.follow(&change.row, change.replaced.as_ref());
         self.count_for_tenant(&change.row, change.replaced.as_ref());

@@ -1,56 +1,28 @@
 //! Leases: keys that are deleted when nobody renews them.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuberaft_core::kv::access::{AccessChange, AccessError, LEASE_OWNER_LEVEL, Need, Principal, Right};
 use kuberaft_core::kv::{
-    Action, Command, IdempotencyKey, KnownLeader, Lease, LeaseTimer, LogProgress, OpResult, Submission,
-    TxnResult, View, Work,
+    Action, Command, IdempotencyKey, Lease, LeaseTimer, OpResult, Submission, TxnResult, View, Work,
 };
-use kuberaft_core::supervisor::WitnessedTime;
-use kuberaft_runtime::driver::{Handle, Refusal, RefusalReason, WriteSource};
+use kuberaft_runtime::driver::LeaseCall;
 use kuberaft_types::{Consistency, LeaseId, Revision};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
+use tokio::time::Instant;
 
 use super::access::AccessOps;
 use super::audit::{AuditLevel, AuditOps, Subject};
 use super::explain::own_lease;
 use super::follow::FollowOps;
 use super::keys::{KeyOps, check_ttl};
+use super::lease_keeper::LeaseKeeper;
 use super::local::{LocalReplica, started};
 use super::proposals::ProposalOps;
 use super::random::random_id;
-use super::renewals::batch_renewals;
+use super::time::left;
 use super::{ErrorCode, Permit, RequestError};
-use crate::ledger::{Budget, Holder, Share};
-
-/// Time between two looks for leases that have ended.
-const COUNT_INTERVAL: Duration = Duration::from_millis(250);
-/// How long the entry that ends leases may take. If it fails, it is proposed again.
-const EXPIRY_TIMEOUT: Duration = Duration::from_millis(500);
-/// After it has checked or ended leases, a node pauses so many times as long as that took. Clients' writes come first.
-const REST: u32 = 4;
-
-/// Counts the time of leases, and renews them.
-pub(super) struct LeaseKeeper {
-    timer: Arc<Mutex<LeaseTimer>>,
-    /// `budget` bounds it.
-    renewals: mpsc::UnboundedSender<Renewal>,
-    budget: Budget,
-    /// Set when a renewal is refused for overload, and cleared by each count.
-    was_overloaded: Arc<AtomicBool>,
-}
-
-/// Leases to be renewed, and who waits for them.
-struct Renewal {
-    leases: Vec<LeaseId>,
-    share: Share,
-    done: oneshot::Sender<Result<(), RequestError>>,
-}
 
 /// The leases that a client may see. It shares them with the state, so it costs nothing until it is read.
 pub(crate) struct LeaseList {
@@ -125,7 +97,7 @@ impl LeaseOps {
         self.renew_all(permit, &[lease], deadline).await.swap_remove(0)
     }
 
-    /// Renews several leases with one entry. Returns, for each of them, how many seconds it lives.
+    /// Renews several leases together. Returns, for each of them, how many seconds it lives.
     pub(crate) async fn renew_all(
         &self,
         permit: &Permit,
@@ -177,7 +149,7 @@ impl LeaseOps {
                 started(&self.state, &self.local.oversight)?
                     .renew(permit.holder(), allowed, deadline)
                     .await?;
-                // The entry is applied here.
+                // The entry, or the read index, is applied here.
                 self.local.loaded_store(deadline).await
             };
             let store = renewing.await;
@@ -258,7 +230,8 @@ impl LeaseOps {
         deadline: Instant,
     ) -> Result<Option<(Lease, Duration)>, RequestError> {
         let need = if shows_keys { Need::LeaseKeys(Right::Read, lease) } else { Need::AnyUser };
-        let view = self.following.current(deadline).await?.view();
+        let view =
+            self.with_renewals(LeaseCall { wanted: vec![lease], ..LeaseCall::default() }, deadline).await?;
         let checked = self.access.judge(&view, permit, need);
         self.audit.note_read(permit, Subject::Lease(lease), checked.as_ref().map(|()| view.revision()));
         checked?;
@@ -273,7 +246,7 @@ impl LeaseOps {
                 .map(|lease| (lease.clone(), Duration::from_secs(lease.record().remaining_seconds))));
         }
         let view = self.after_promotion(view, permit, need, deadline).await?;
-        let remaining = started(&self.state, &self.local.oversight)?.timer().remaining(lease, &view);
+        let remaining = started(&self.state, &self.local.oversight)?.timer.lock().remaining(lease, &view);
         // Behind a fence, the standby still needs the granted TTL.
         let remaining = remaining
             .map(|left| if self.following.check_current(&view).is_ok() { left } else { Duration::ZERO });
@@ -281,8 +254,15 @@ impl LeaseOps {
     }
 
     /// All leases, by id, except those of other users that have no keys.
-    pub(crate) async fn list(&self, permit: &Permit, deadline: Instant) -> Result<LeaseList, RequestError> {
-        let view = self.following.current(deadline).await?.view();
+    /// The caller says whether it `shows_times`.
+    pub(crate) async fn list(
+        &self,
+        permit: &Permit,
+        shows_times: bool,
+        deadline: Instant,
+    ) -> Result<LeaseList, RequestError> {
+        let call = LeaseCall { all_from: shows_times.then_some(LeaseId::NONE), ..LeaseCall::default() };
+        let view = self.with_renewals(call, deadline).await?;
         let checked = self.access.judge(&view, permit, Need::AllLeases);
         self.audit.note_read(permit, Subject::None, checked.as_ref().map(|()| view.revision()));
         checked?;
@@ -302,6 +282,27 @@ impl LeaseOps {
             (self.local.handle()?.feature_level() >= LEASE_OWNER_LEVEL).then(|| permit.principal.clone());
         let timer = Arc::clone(&started(&self.state, &self.local.oversight)?.timer);
         Ok(LeaseList { view, of_source, reader, timer })
+    }
+
+    /// Returns the current state, once this member also knows the renewals that `call` asks for.
+    async fn with_renewals(&self, call: LeaseCall, deadline: Instant) -> Result<View, RequestError> {
+        let replica = self.local.handle()?;
+        loop {
+            if replica.store().is_some_and(|store| store.renews_in_memory()) {
+                self.local.oversight.check_fit()?;
+                if replica.lease_barrier(call.clone(), left(deadline)?).await.is_ok() {
+                    let view = self.local.loaded_store(deadline).await?.view();
+                    if view.renews_in_memory() {
+                        return Ok(view);
+                    }
+                }
+            }
+            // This waits for a leader, and says why there is none.
+            let view = Box::pin(self.following.current(deadline)).await?.view();
+            if !view.renews_in_memory() {
+                return Ok(view);
+            }
+        }
     }
 
     /// A view from before the promotion may lack leases.
@@ -330,100 +331,4 @@ pub(crate) fn no_lease() -> RequestError {
 /// No log entry can name the lease that is none. One that did would fail all renewals that it holds.
 fn check_id(lease: LeaseId) -> Result<(), RequestError> {
     if lease == LeaseId::NONE { Err(no_lease()) } else { Ok(()) }
-}
-
-impl LeaseKeeper {
-    /// Keeps the leases of a replica until that stops.
-    pub(super) fn start(replica: &Handle, renewal_timeout: Duration, budget: Budget) -> Self {
-        let (timer, was_overloaded) = (Arc::default(), Arc::default());
-        tokio::spawn(count(replica.clone(), Arc::clone(&timer), Arc::clone(&was_overloaded)));
-        let (renewals, waiting) = mpsc::unbounded_channel();
-        let replica = replica.clone();
-        let count_leases = |renewal: &Renewal| renewal.leases.len();
-        tokio::spawn(batch_renewals(waiting, count_leases, move |batch| {
-            renew(replica.clone(), batch, renewal_timeout)
-        }));
-        Self { timer, renewals, budget, was_overloaded }
-    }
-
-    fn timer(&self) -> parking_lot::MutexGuard<'_, LeaseTimer> {
-        self.timer.lock()
-    }
-
-    /// Renews leases, together with others for which this is asked at the same time.
-    async fn renew(
-        &self,
-        holder: &Holder,
-        leases: Vec<LeaseId>,
-        deadline: Instant,
-    ) -> Result<(), RequestError> {
-        let (done, is_done) = oneshot::channel();
-        let share = self.budget.acquire(holder, leases.len(), deadline).await.inspect_err(|_| {
-            // A tenant that floods its own share must not keep everyone's leases from expiring.
-            self.was_overloaded.fetch_or(!matches!(holder, Holder::User(_)), Ordering::Relaxed);
-        })?;
-        // If this fails, `done` is dropped.
-        let _ = self.renewals.send(Renewal { leases, share, done });
-        let outcome = match timeout_at(deadline, is_done).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_stopped)) => Err(Refusal::unknown(RefusalReason::NoLeader).into()),
-            Err(_elapsed) => Err(Refusal::unknown(RefusalReason::Timeout).into()),
-        };
-        if outcome.as_ref().is_err_and(|error| error.code.general() == ErrorCode::Overloaded) {
-            self.was_overloaded.store(true, Ordering::Relaxed);
-        }
-        outcome
-    }
-}
-
-/// Renews the leases of a batch with one entry.
-async fn renew(replica: Handle, batch: Vec<Renewal>, timeout: Duration) {
-    let mut leases: Vec<LeaseId> = batch.iter().flat_map(|renewal| &renewal.leases).copied().collect();
-    // Apply then visits each lease once, in the order of its tree.
-    leases.sort_unstable();
-    leases.dedup();
-    let command = Command::from(Action::Renew(leases)).encode();
-    let outcome = match replica.submit(WriteSource::System, command, timeout).await {
-        Ok(answer) => answer.map(drop).map_err(RequestError::from),
-        Err(refusal) => Err(refusal.into()),
-    };
-    for Renewal { done, share: _share, .. } in batch {
-        let _ = done.send(outcome.clone());
-    }
-}
-
-/// Counts the time of leases until the replica stops. Whenever this node leads, it ends those whose time is over.
-async fn count(replica: Handle, timer: Arc<Mutex<LeaseTimer>>, was_overloaded: Arc<AtomicBool>) {
-    let (revision, begin) = (replica.revision(), Instant::now());
-    let (mut ticks, mut time) = (interval(COUNT_INTERVAL), WitnessedTime::default());
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while revision.has_changed().is_ok() {
-        ticks.tick().await;
-        loop {
-            let (now, status) =
-                (time.advance(kuberaft_types::Instant(0).after(begin.elapsed())), replica.status());
-            let leader = KnownLeader::new(status.node_id, status.term, status.leader, status.has_quorum);
-            let started = Instant::now();
-            let (actions, is_behind) = {
-                // While a snapshot loads, the timer pauses. That can only make a lease end later.
-                let Some(view) = replica.store().map(|store| store.view()) else { break };
-                let mut timer = timer.lock();
-                let refuses = was_overloaded.swap(false, Ordering::Relaxed)
-                    || status.is_space_low
-                    || replica.rejects_growth();
-                let (commit_index, last_index) = (status.commit_index, status.last_log_index);
-                timer.observe(now, LogProgress { commit_index, last_index, refuses });
-                (timer.count(now, leader, &view), timer.is_behind())
-            };
-            for action in actions {
-                // If it fails, the timer returns it again.
-                let _ =
-                    replica.submit(WriteSource::System, Command::from(action).encode(), EXPIRY_TIMEOUT).await;
-            }
-            if !is_behind {
-                break;
-            }
-            sleep(started.elapsed().saturating_mul(REST)).await;
-        }
-    }
 }

@@ -11,6 +11,7 @@ mod explain;
 mod follow;
 mod health;
 mod keys;
+mod lease_keeper;
 mod leases;
 mod local;
 mod maintenance;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use kuberaft_core::kv::access::{Need, Principal};
 use kuberaft_core::kv::{Delivery, Keys, Store, View, WatchHub, WatcherId, lost_rights};
 use kuberaft_platform::metrics::{IntGauge, Metered, Metrics, MutexMeter};
+use kuberaft_runtime::StaleReaders;
 use kuberaft_runtime::driver::Handle;
 use kuberaft_types::{Revision, RowRevision};
 use parking_lot::{Mutex, MutexGuard};
@@ -82,6 +83,7 @@ struct ReadyWatchers {
 pub struct WatchStream {
     watchers: Arc<Watchers>,
     replica: Handle,
+    stale_readers: StaleReaders,
     permit: Permit,
     traffic: Arc<Traffic>,
     open_to: super::OpenTo,
@@ -137,6 +139,7 @@ impl WatchOps {
         Ok(WatchStream {
             watchers: Arc::clone(started(&self.state, &self.local.oversight)?),
             replica: replica.clone(),
+            stale_readers: self.local.state.stale_readers.clone(),
             ready: Arc::new(ReadyWatchers {
                 trace: permit.trace.clone(),
                 principal: permit.principal.clone(),
@@ -183,7 +186,9 @@ impl WatchOps {
 
     /// Comes before a watch that begins at the present revision. Without watchers, a follower may not know that yet.
     pub(crate) async fn prepare_from_now(&self, deadline: Instant) {
-        if self.state.get().is_some_and(|watchers| watchers.state().hub.is_empty()) {
+        // It counts as a stale read, so that short watches in a row keep this member up to date, and only the first one asks.
+        let is_first = self.local.state.stale_readers.note_read();
+        if is_first && self.state.get().is_some_and(|watchers| watchers.state().hub.is_empty()) {
             Box::pin(self.local.catch_up_briefly(deadline)).await;
         }
     }
@@ -359,7 +364,7 @@ impl WatchStream {
         state.streams.insert(id, (Arc::clone(&self.ready), bytes));
         drop(state);
         self.watchers.count.inc();
-        if is_first {
+        if is_first && self.stale_readers.note_read() {
             self.replica.contact_leader();
         }
         self.ids.insert(id, from.prev());

@@ -44,7 +44,7 @@ impl SourceConnection {
                     .await?
                     .header
             }
-            Action::SetQuota(_) | Action::Expire { .. } | Action::Renew(_) | Action::NoteRemaining(_) => {
+            Action::SetQuota(_) | Action::Expire { .. } | Action::Renew(_) | Action::NoteRemaining { .. } => {
                 return Err(FollowError::ReadOnly);
             }
         };

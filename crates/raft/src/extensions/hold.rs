@@ -30,18 +30,21 @@ const QUICK_REMEMBERED: Duration = Duration::from_secs(10);
 
 /// Whether something has lately been quick at least once.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Quickness {
+pub struct Quickness {
     until: Instant,
 }
 
 impl Quickness {
-    pub(crate) fn note(&mut self, now: Instant, took: Duration) {
+    /// Notes how long it took this time.
+    pub fn note(&mut self, now: Instant, took: Duration) {
         if took <= QUICK {
             self.until = now.after(QUICK_REMEMBERED);
         }
     }
 
-    pub(crate) fn holds(self, now: Instant) -> bool {
+    /// Whether it counts as quick now.
+    #[must_use]
+    pub fn holds(self, now: Instant) -> bool {
         now < self.until
     }
 }

@@ -176,6 +176,8 @@ impl Signal {
                 index(*match_index)
             }
             Self::StateDigests { digests } => digests.iter().try_for_each(|(at, _)| index(*at)),
+            Self::LeaseQuestion(question) => elected_term(question.term),
+            Self::LeaseAnswer(answer) => elected_term(answer.term).and_then(|()| index(answer.index)),
             Self::Forward { .. } | Self::ReadIndex { .. } | Self::ReadIndexRefused { .. } => Ok(()),
         }
     }

@@ -8,7 +8,7 @@ use crate::Event;
 use crate::product::advice::Advice;
 use crate::product::caution::Caution;
 use crate::product::room::DiskFacts;
-use crate::types::{LogIndex, NodeId};
+use crate::types::{Instant, LogIndex, NodeId, ReadId};
 
 /// What [`Raft::step`](crate::Raft::step) takes.
 #[derive(Debug)]
@@ -27,6 +27,15 @@ pub enum Input {
     Receiving(NodeId),
     /// What the wall clock shows now. A node that is never told records no times.
     WallClock(WallTime),
+    /// Reads that the leader of the present term has confirmed by other means than [`Event::Read`].
+    Confirmed {
+        /// The reads.
+        ids: Vec<ReadId>,
+        /// When they are refused if they were not served.
+        deadline: Instant,
+        /// The leader's commit index.
+        index: LogIndex,
+    },
     /// Turns pre-votes on or off from the next timeout on, for the playground.
     PreVote(bool),
     /// Before the first event: what the start has applied is less than what is committed.

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::paper::node::Node;
 use crate::types::{LogIndex, LogPosition, NodeId, ProposalId, ReadId, Session, StateDigest, Term};
-use crate::{Entry, Refusal};
+use crate::{Entry, LeaseAnswer, LeaseQuestion, Refusal};
 
 /// Anything that arrives from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +70,8 @@ impl Message {
             Signal::TimeoutNow { term } => summary("TimeoutNow", *term, None),
             Signal::Removed { index } => summary("Removed", None, *index),
             Signal::LostData { term, match_index, .. } => summary("LostData", *term, *match_index),
+            Signal::LeaseQuestion(question) => summary("LeaseQuestion", question.term, None),
+            Signal::LeaseAnswer(answer) => summary("LeaseAnswer", answer.term, None),
             Signal::StateDigests { digests } => {
                 summary("StateDigests", None, digests.first().map(|(index, _)| *index))
             }
@@ -182,6 +184,12 @@ pub enum Signal {
         /// At most [`STATE_DIGESTS_MAX`](crate::STATE_DIGESTS_MAX).
         digests: Vec<(LogIndex, StateDigest)>,
     },
+    /// For kuberaft's leases. A node never sends it, and ignores it.
+    #[doc(hidden)]
+    LeaseQuestion(Box<LeaseQuestion>),
+    /// The same.
+    #[doc(hidden)]
+    LeaseAnswer(Box<LeaseAnswer>),
 }
 
 /// Where a forwarded write was appended, or why it was not.
@@ -274,7 +282,9 @@ impl Message {
                 | Signal::ReadIndex { .. }
                 | Signal::ReadIndexRefused { .. }
                 | Signal::Removed { .. }
-                | Signal::StateDigests { .. } => None,
+                | Signal::StateDigests { .. }
+                | Signal::LeaseQuestion(_)
+                | Signal::LeaseAnswer(_) => None,
             },
             Self::Promise(Promise::VoteGranted { term } | Promise::Appended { term, .. }) => Some(*term),
         }

@@ -129,6 +129,11 @@ impl Raft {
                 self.on_product_event(now, event, out);
             }
         }
+        self.finish_step(now, out);
+    }
+
+    /// Writes and hands out what a step has changed.
+    pub(crate) fn finish_step(&mut self, now: Instant, out: &mut Vec<Effect>) {
         self.count_own_vote(now, out);
         self.node.write_hard_state(out);
         self.node.hand_out(now, matches!(self.role, Role::Leader(_)), out);
@@ -331,7 +336,12 @@ impl Raft {
             Message::Signal(Signal::ReadIndexRefused { id }) => self.node.reads.on_refused(id),
             Message::Signal(Signal::TimeoutNow { term }) => self.on_timeout_now(now, term, out),
             Message::Signal(Signal::Removed { index }) => self.node.on_removed(from, index, out),
-            Message::Signal(signal @ (Signal::StateDigests { .. } | Signal::LostData { .. })) => {
+            Message::Signal(
+                signal @ (Signal::StateDigests { .. }
+                | Signal::LostData { .. }
+                | Signal::LeaseQuestion(_)
+                | Signal::LeaseAnswer(_)),
+            ) => {
                 self.node.on_product_signal(from, signal, out);
             }
         }

@@ -74,6 +74,10 @@ impl CommandFormat {
                 (proposals.len(), proposals.iter().map(|(_, command)| self.command_bytes(command)).sum())
             }
             Message::Signal(Signal::Forwarded { answers }) => (answers.len(), 0),
+            Message::Signal(Signal::LeaseQuestion(question)) => (question.call.lease_count(), 0),
+            Message::Signal(Signal::LeaseAnswer(answer)) => {
+                (answer.closed.len() + answer.ages.len(), size_of_val(&answer.ages[..]))
+            }
             Message::Signal(_) | Message::Promise(_) => (0, 0),
         };
         MessageSize { items, bytes }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::extensions::reads::LocalReads;
 use crate::interface::input::Input;
 use crate::paper::leader::Leading;
 use crate::paper::node::Node;
@@ -20,6 +21,10 @@ impl Raft {
             Input::Refused(peer) => self.on_refused(now, peer),
             Input::Receiving(peer) => self.on_receiving(now, peer, out),
             Input::WallClock(time) => self.node.product.wall_clock.reading = Some((now, time)),
+            Input::Confirmed { ids, deadline, index } => {
+                self.on_confirmed(LocalReads { ids, deadline }, index);
+                self.finish_step(now, out);
+            }
             Input::PreVote(is_on) => self.node.settings.pre_vote = is_on,
             Input::Replayed { applied, dropped_through } => self.node.on_replayed(applied, dropped_through),
             Input::Caution(caution) => self.node.heed(caution),
@@ -55,6 +60,7 @@ impl Node {
                     self.on_lost_data(session, match_index, out);
                 }
             }
+            Signal::LeaseQuestion(_) | Signal::LeaseAnswer(_) => {}
             _ => unreachable!("`on_message` handles the others"),
         }
     }

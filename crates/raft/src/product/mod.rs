@@ -10,6 +10,7 @@ pub(crate) mod failover;
 pub(crate) mod hooks;
 pub(crate) mod leap;
 pub(crate) mod ousting;
+pub(crate) mod renewals;
 pub(crate) mod restoration;
 pub(crate) mod room;
 pub(crate) mod succession;

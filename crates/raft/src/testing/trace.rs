@@ -113,6 +113,7 @@ impl TestTrace {
             Signal::LostData { term, session, match_index } => {
                 format!("LostData term={term} match={match_index}{}", session_text(*session))
             }
+            Signal::LeaseQuestion(_) | Signal::LeaseAnswer(_) => unreachable!("no node sends it"),
             Signal::StateDigests { digests } => {
                 let digests = digests.iter().map(|(index, digest)| format!("{index}:{}", digest.value));
                 format!("StateDigests {}", digests.collect::<Vec<_>>().join(", "))
@@ -144,6 +145,7 @@ pub(super) fn kind(message: &Message) -> &'static str {
             Signal::Removed { .. } => "Removed",
             Signal::LostData { .. } => "LostData",
             Signal::StateDigests { .. } => "StateDigests",
+            Signal::LeaseQuestion(_) | Signal::LeaseAnswer(_) => unreachable!("no node sends it"),
         },
     }
 }

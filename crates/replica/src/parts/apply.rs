@@ -533,7 +533,7 @@ impl Apply {
     /// Returns whether a batch takes only microseconds: it is small, and would find nothing to wait for, and no deferred work.
     #[must_use]
     pub fn is_light(&self, inputs: &[ApplyInput]) -> bool {
-        self.is_current() && light_batch_time(inputs).is_some_and(|time| self.store.is_at_rest(time))
+        self.is_current() && self.store.is_at_rest(|state| light_batch_time(inputs, state))
     }
 
     /// Returns what has cut history short since the last call.

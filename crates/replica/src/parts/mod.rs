@@ -17,6 +17,7 @@ mod log;
 mod log_hold;
 mod log_repair;
 pub mod recovery;
+mod renewals;
 mod retention;
 mod room;
 mod routing;

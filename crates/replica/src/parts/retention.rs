@@ -177,7 +177,7 @@ impl Retention {
         let is_ageing = self.settings.micros != u64::MAX && state.revision() > state.compact_revision();
         let interval = (self.settings.micros / STEPS).clamp(IDLE_MICROS_MIN, IDLE_MICROS_MAX);
         (self.idle_micros >= interval && is_ageing && !self.is_disk_low)
-            .then(|| Action::NoteRemaining(Vec::new()))
+            .then(|| Action::NoteRemaining { term: None, times: Vec::new() })
     }
 
     fn mark(&mut self, now: LogTime, state: &View) {

@@ -39,9 +39,10 @@ pub fn frees_space(command: &Bytes) -> bool {
     match action {
         Action::Txn(txn) => has_no_put(&txn),
         Action::Compact(_) | Action::Revoke(_) | Action::Expire { .. } | Action::SetQuota(_) => true,
-        Action::TxnWithLease { .. } | Action::Grant { .. } | Action::Renew(_) | Action::NoteRemaining(_) => {
-            false
-        }
+        Action::TxnWithLease { .. }
+        | Action::Grant { .. }
+        | Action::Renew(_)
+        | Action::NoteRemaining { .. } => false,
     }
 }
 

@@ -4,14 +4,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kuberaft_raft::internal::{Caution, Input, settled_index};
+use kuberaft_core::kv::Renewals;
+use kuberaft_raft::internal::{Caution, Input, settled_index, term_standing};
 use kuberaft_raft::{
     AdminRefusal, ApplyInput, Effect, Event, HaltReason, LogInput, Message, Observation, Raft, Refusal,
+    Signal,
 };
 use kuberaft_types::{Instant, IoId, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
 
 use super::admission;
 use super::disk_policy::disk_facts;
+use super::renewals::{RenewalProtocol, Step};
 use super::turn::upkeep::Circumstances;
 
 /// The consensus core and the routing of its effects.
@@ -26,6 +29,7 @@ pub struct Core {
     settled: Arc<AtomicU64>,
     /// Empty between steps. It is kept for its memory.
     effects: Vec<Effect>,
+    pub(super) leases: RenewalProtocol,
 }
 
 /// What apply is to do once a snapshot is durably the state: no change of the state may reach the state store while
@@ -73,6 +77,7 @@ impl Core {
             held: None,
             settled: Arc::new(applied.0.into()),
             effects: Vec::new(),
+            leases: RenewalProtocol::default(),
         }
     }
 
@@ -96,6 +101,15 @@ impl Core {
 
     /// Takes one event.
     pub fn handle(&mut self, now: Instant, event: Event, out: &mut CoreOutput) {
+        let event = match event {
+            Event::Message { from, message: Message::Signal(Signal::LeaseQuestion(question)) } => {
+                return self.step_leases(now, out, |leases, step| leases.on_question(from, *question, step));
+            }
+            Event::Message { from, message: Message::Signal(Signal::LeaseAnswer(answer)) } => {
+                return self.step_leases(now, out, |leases, step| leases.on_answer(from, *answer, step));
+            }
+            event => event,
+        };
         match &event {
             Event::Appended { io } => {
                 self.durable = self.durable.max(*io);
@@ -106,9 +120,34 @@ impl Core {
             _ => {}
         }
         let event = admission::without_unappliable(event, self.raft.feature_level(), out);
-        self.raft.step(now, event, &mut self.effects);
+        self.step(now, event.into(), out);
+    }
+
+    #[inline]
+    fn step(&mut self, now: Instant, input: Input, out: &mut CoreOutput) {
+        self.raft.step(now, input, &mut self.effects);
         self.settled.store(settled_index(&self.raft).0, Ordering::Release);
         self.route_effects(out);
+    }
+
+    /// Lets the renewals act, and gives Raft what they have confirmed while it is still in the same term.
+    pub(super) fn step_leases(
+        &mut self,
+        now: Instant,
+        out: &mut CoreOutput,
+        act: impl FnOnce(&mut RenewalProtocol, &mut Step<'_>),
+    ) {
+        let (standing, settings) = (term_standing(&self.raft, now), self.raft.settings());
+        act(&mut self.leases, &mut Step { now, standing, settings, out });
+        while let Some(confirmed) = self.leases.confirmed.pop() {
+            self.step(now, confirmed, out);
+        }
+    }
+
+    /// The renewals of leases that this member remembers.
+    #[must_use]
+    pub fn renewals(&self) -> &Renewals {
+        &self.leases.table
     }
 
     /// Takes an input that is no event.

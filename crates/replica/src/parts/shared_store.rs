@@ -197,12 +197,16 @@ impl SharedStore {
     }
 
     /// Returns whether nobody reads the state at this moment, and no compaction is near or has left rows to free. Freeing the last
-    /// row of a deleted value file closes it, which waits for the disk. Nor may entries up to `time` have many outcomes to evict.
-    pub(super) fn is_at_rest(&self, time: LogTime) -> bool {
+    /// row of a deleted value file closes it, which waits for the disk. Nor may a batch have many outcomes to evict. `time_of_batch`
+    /// returns the time of its last entry, if it is light on that state.
+    pub(super) fn is_at_rest(
+        &self,
+        time_of_batch: impl FnOnce(&kuberaft_core::kv::View) -> Option<LogTime>,
+    ) -> bool {
         self.slot.try_write().is_some_and(|slot| {
             slot.store.is_swept()
                 && slot.store.keeps_history(super::light::GROWTH_BYTES_MAX)
-                && slot.store.evicts_few(time)
+                && time_of_batch(&slot.store).is_some_and(|time| slot.store.evicts_few(time))
         })
     }
 

@@ -25,7 +25,7 @@ use super::core_inputs::CoreInputs;
 use super::messages::{Callers, Completion, Deliveries, FromPeer, LogJob, Receipt, Request};
 use super::observe::Observer;
 use super::shutdown::ReplicaFailure;
-use super::{ReplicaStatus, Send, clock};
+use super::{Departure, ReplicaStatus, Send, clock};
 use crate::supervision::Beat;
 use crate::time_slice;
 
@@ -145,6 +145,12 @@ impl CoreInput for FromPeer {
     }
 }
 
+impl CoreInput for Vec<FromPeer> {
+    fn offered(self) -> Offered {
+        Offered { frame: self, ..Offered::default() }
+    }
+}
+
 impl CoreInput for Vec<Request<Callers>> {
     fn offered(self) -> Offered {
         Offered { requests: self, ..Offered::default() }
@@ -252,6 +258,7 @@ pub(super) struct CoreTurns {
 pub(super) struct Offered {
     done: Option<Completion>,
     message: Option<FromPeer>,
+    frame: Vec<FromPeer>,
     requests: Vec<Request<Callers>>,
 }
 
@@ -321,7 +328,12 @@ impl CoreTurns {
         self.dispatcher.take(
             clock::now,
             offered.done.into_iter().chain(done.try_iter()),
-            offered.message.into_iter().chain(messages.try_iter()).map(|FromPeer(event, _room)| event),
+            offered
+                .message
+                .into_iter()
+                .chain(offered.frame)
+                .chain(messages.try_iter())
+                .map(|FromPeer(event, _room)| event),
             offered.requests.into_iter().chain(requests.try_iter()),
         );
         self.dispatcher.check_time(clock::now);
@@ -356,7 +368,9 @@ impl CoreTurns {
             Task::Look(read) => drop(self.queues.log.try_send(LogJob::Read(read))),
             Task::Send(to, message) => {
                 let forwarded = message.forwarded();
-                if !(self.send)(to, message) {
+                let departure =
+                    if self.dispatcher.has_message_for(to) { Departure::WithNext } else { Departure::Now };
+                if !(self.send)(to, message, departure) {
                     self.dispatcher.on_send_dropped(to, forwarded);
                 }
             }

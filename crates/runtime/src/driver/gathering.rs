@@ -111,7 +111,7 @@ impl Gathering {
                     self.overloaded.inc_by((refusal.reason == RefusalReason::Overloaded).into());
                     reply.respond(Err(refusal));
                 }
-                Request::Read { reply, .. } => drop(reply.send(Err(refusal))),
+                Request::Read { reply, .. } | Request::Leases { reply, .. } => drop(reply.send(Err(refusal))),
                 _ => {}
             }
         }

@@ -13,8 +13,8 @@ use kuberaft_raft::LatestTerms;
 use kuberaft_raft::internal::Succession;
 // What a handle's users need of the core.
 pub use kuberaft_raft::{
-    AdminRefusal, Change, Configuration, Entry, Member, NewMember, Observation, Payload, PeerStatus, Refusal,
-    RefusalReason, RoleName, WriteOutcome,
+    AdminRefusal, Change, Configuration, Entry, LeaseCall, Member, NewMember, Observation, Payload,
+    PeerStatus, Refusal, RefusalReason, RoleName, WriteOutcome,
 };
 use kuberaft_replica::parts::SharedStore;
 pub use kuberaft_replica::parts::snapshot::file::Save;

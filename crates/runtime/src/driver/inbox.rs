@@ -13,6 +13,9 @@ use kuberaft_types::{NodeId, ProposalId};
 use super::core_thread::CoreSender;
 use super::messages::{Completion, FromPeer};
 
+/// The messages of a larger frame take a turn each, because a turn must stay short and takes only so many.
+const ONE_TURN_MAX: usize = 16;
+
 /// The bytes of peers' messages that wait for the core.
 #[derive(Clone)]
 pub(super) struct InboxBudget {
@@ -86,6 +89,22 @@ impl Inbox {
         let bytes = size_of::<Message>() + message_size(&message).bytes;
         let Some(room) = self.waiting.room(bytes) else { return false };
         self.messages.try_send(FromPeer(Event::Message { from, message }, Some(room))).is_ok()
+    }
+
+    /// The checked messages of one frame. Returns how many were dropped.
+    #[must_use]
+    pub fn deliver_frame(&self, from: NodeId, messages: Vec<Message>) -> usize {
+        if !(2..=ONE_TURN_MAX).contains(&messages.len()) {
+            return messages.into_iter().map(|message| usize::from(!self.deliver(from, message))).sum();
+        }
+        // In one turn, so that the responses share a frame too.
+        let frame = messages.into_iter().map(|message| FromPeer(Event::Message { from, message }, None));
+        let Err(frame) = self.messages.run_turn(frame.collect::<Vec<_>>()) else { return 0 };
+        let is_dropped = |FromPeer(event, _)| match event {
+            Event::Message { from, message } => !self.deliver(from, message),
+            _ => unreachable!("the frame has only messages"),
+        };
+        frame.into_iter().map(is_dropped).map(usize::from).sum()
     }
 
     /// Messages that were taken for sending were lost after all; `unsent` are the forwarded writes that certainly never

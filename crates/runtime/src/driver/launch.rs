@@ -74,10 +74,14 @@ fn start_settings(settings: &DriverSettings, lanes: LaneLimits) -> StartSettings
     }
 }
 
-fn new_feeds(state: &impl CheckpointStore, apply: &Apply) -> ReplicaFeeds {
+fn new_feeds(
+    state: &impl CheckpointStore,
+    apply: &Apply,
+    renewals: kuberaft_core::kv::Renewals,
+) -> ReplicaFeeds {
     // Before the first look at the free space, which decides whether the room for a rewrite is held.
     let checkpoints = Arc::new(CheckpointReport::of(state, apply.store().stored_bytes()));
-    let links = Arc::new(ReplicaLinks { checkpoints, ..ReplicaLinks::default() });
+    let links = Arc::new(ReplicaLinks { renewals, checkpoints, ..ReplicaLinks::default() });
     ReplicaFeeds { cache: state.value_cache(), links, ..ReplicaFeeds::default() }
 }
 
@@ -208,7 +212,7 @@ pub(crate) fn launch<F: Files, S: CheckpointStore>(
     let status = core_thread::status(ids, core.applied(), core.raft().status(begin), Arc::default(), begin);
     let status = Arc::new(RwLock::new(status));
     let mut threads = Threads::default();
-    let feeds = new_feeds(&*state.lock(), &apply);
+    let feeds = new_feeds(&*state.lock(), &apply, core.renewals().clone());
     let (events, samples) = (feeds.events.clone(), feeds.samples.clone());
     let (stamps, links) = (feeds.stamps.clone(), Arc::clone(&feeds.links));
     links.ration.lock().archived = log.hold().archived;

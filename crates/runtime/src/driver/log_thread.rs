@@ -137,7 +137,7 @@ pub(super) fn run<F: Files, S: CheckpointStore>(
         }
         let mut events = out.events;
         for (to, message) in out.sends {
-            if !send(to, message) {
+            if !send(to, message, super::Departure::Now) {
                 events.push(Event::SendDropped { to, unsent: Vec::new() });
             }
         }

@@ -158,7 +158,11 @@ impl MemoryReplica {
                 }
                 self.apply((command, reply));
             }
-            Request::Read { timeout, reply } => {
+            // The members of a cluster in memory share only their log, so renewals take that way.
+            Request::Leases { call, reply, .. } if !call.renewed.is_empty() => {
+                let _ = reply.send(Err(Refusal::unknown(super::RefusalReason::LeadershipLost)));
+            }
+            Request::Read { timeout, reply } | Request::Leases { timeout, reply, .. } => {
                 *self.timeout.lock() = timeout;
                 self.barriers.fetch_add(1, Ordering::SeqCst);
                 let _ = reply.send(refusal.map_or(Ok(()), Err));

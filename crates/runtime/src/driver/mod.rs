@@ -51,9 +51,9 @@ pub use clock::{now, wall_time};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use handle::MemoryReplica;
 pub use handle::{
-    AdminRefusal, Change, Configuration, Entry, EventStream, Events, Handle, LogPage, Member, NewMember,
-    NextEvent, Observation, Observed, Payload, PeerStatus, Refusal, RefusalReason, ReplicaStatus, RoleName,
-    Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, WriteSource, unix_ms,
+    AdminRefusal, Change, Configuration, Entry, EventStream, Events, Handle, LeaseCall, LogPage, Member,
+    NewMember, NextEvent, Observation, Observed, Payload, PeerStatus, Refusal, RefusalReason, ReplicaStatus,
+    RoleName, Sample, SampleStream, Save, StoreGuard, StoreSummary, WriteOutcome, WriteSource, unix_ms,
 };
 pub use inbox::{Inbox, PeerNews, note_news};
 use kuberaft_raft::Message;
@@ -99,8 +99,17 @@ impl Default for DriverSettings {
     }
 }
 
+/// When a message leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Departure {
+    /// At once.
+    Now,
+    /// With the next one to the same peer, which the caller is about to send. They share a system call, and a turn of the peer's core.
+    WithNext,
+}
+
 /// Hands a message to the transport; false if it was dropped.
-pub type Send = Arc<dyn Fn(NodeId, Message) -> bool + std::marker::Send + Sync>;
+pub type Send = Arc<dyn Fn(NodeId, Message, Departure) -> bool + std::marker::Send + Sync>;
 
 /// Told of every configuration that comes into force, within a turn of the core.
 pub type OnConfiguration = Box<dyn FnMut(&Configuration) + std::marker::Send>;

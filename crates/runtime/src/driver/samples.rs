@@ -94,13 +94,13 @@ impl Samples {
     /// Takes samples of what `send` takes.
     pub(super) fn of_messages(&self, send: Send) -> Send {
         let samples = self.clone();
-        Arc::new(move |to, message| {
+        Arc::new(move |to, message, departure| {
             if !samples.is_watched() {
-                return send(to, message);
+                return send(to, message, departure);
             }
             let (summary, entries) = (message.summary(), message_size(&message).items);
             let is_election = is_of_election(&message);
-            let is_sent = send(to, message);
+            let is_sent = send(to, message, departure);
             if is_sent {
                 samples.take(clock::now(), is_election, to, summary, entries);
             }
@@ -191,6 +191,7 @@ mod tests {
     use kuberaft_types::{ProposalId, Term};
 
     use super::*;
+    use crate::driver::Departure;
 
     fn heartbeat_reply() -> Message {
         let round = Signal::RoundEcho {
@@ -209,14 +210,14 @@ mod tests {
     #[tokio::test]
     async fn an_election_is_shown_whole_and_the_rest_in_part() {
         let samples = Samples::default();
-        let send = samples.of_messages(Arc::new(|_, _| true));
-        assert!(send(NodeId(2), vote(1)), "nobody watches yet");
+        let send = samples.of_messages(Arc::new(|_, _, _| true));
+        assert!(send(NodeId(2), vote(1), Departure::Now), "nobody watches yet");
         let mut stream = samples.follow();
         for _ in 0..100 {
-            send(NodeId(2), heartbeat_reply());
+            send(NodeId(2), heartbeat_reply(), Departure::Now);
         }
         for term in 5..8 {
-            send(NodeId(3), vote(term));
+            send(NodeId(3), vote(term), Departure::Now);
         }
         let first = stream.next().await.unwrap();
         assert_eq!((first.to, first.summary.message, first.left_out), (NodeId(2), "HeartbeatReply", 0));
@@ -234,10 +235,10 @@ mod tests {
     #[tokio::test]
     async fn what_is_not_sent_is_not_shown() {
         let samples = Samples::default();
-        let send = samples.of_messages(Arc::new(|to, _| to != NodeId(2)));
+        let send = samples.of_messages(Arc::new(|to, _, _| to != NodeId(2)));
         let mut stream = samples.follow();
-        assert!(!send(NodeId(2), vote(1)));
-        assert!(send(NodeId(3), vote(2)));
+        assert!(!send(NodeId(2), vote(1), Departure::Now));
+        assert!(send(NodeId(3), vote(2), Departure::Now));
         assert_eq!(stream.next().await.unwrap().to, NodeId(3));
     }
 

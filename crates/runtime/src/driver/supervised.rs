@@ -28,6 +28,9 @@ pub(super) struct ReplicaLinks {
     /// To the watch over free space, and to the receiver of snapshots.
     pub(super) ration: Arc<Mutex<Ration>>,
 
+    /// The core, the timer of leases and requests all write it.
+    pub(super) renewals: kuberaft_core::kv::Renewals,
+
     pub(super) core: Arc<CoreReport>,
     pub(super) log: Arc<LogReport>,
     pub(super) checkpoints: Arc<CheckpointReport>,

@@ -14,6 +14,7 @@ use kuberaft_types::{
     Term,
 };
 
+use super::lease_convert;
 use super::proto::message::Body;
 use super::proto::{self, forwarded_answer, refusal};
 
@@ -164,6 +165,8 @@ fn signal_to_wire(signal: Signal) -> Body {
         Signal::LostData { term, session, match_index } => {
             Body::LostData(proto::LostData { term: term.0, session: session.0, match_index: match_index.0 })
         }
+        Signal::LeaseQuestion(question) => Body::LeaseQuestion(lease_convert::question_to_wire(&question)),
+        Signal::LeaseAnswer(answer) => Body::LeaseAnswer(lease_convert::answer_to_wire(&answer)),
         Signal::StateDigests { digests } => {
             let digests = digests.into_iter().map(|(index, digest)| proto::StateDigest {
                 index: index.0,
@@ -286,6 +289,8 @@ fn decoded(message: proto::Message) -> Result<Message, Malformed> {
             });
             Signal::StateDigests { digests: digests.collect() }
         }
+        Body::LeaseQuestion(m) => Signal::LeaseQuestion(Box::new(lease_convert::question_from_wire(m)?)),
+        Body::LeaseAnswer(m) => Signal::LeaseAnswer(Box::new(lease_convert::answer_from_wire(&m)?)),
         Body::VoteGranted(m) => return Ok(Promise::VoteGranted { term: Term(m.term) }.into()),
         Body::Appended(m) => {
             return Ok(Promise::Appended {

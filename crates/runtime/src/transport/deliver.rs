@@ -29,14 +29,13 @@ pub(super) fn deliver(
     if frame.messages.len() > FRAME_MESSAGES_MAX {
         return Err(Status::invalid_argument("too many messages in one frame"));
     }
-    let messages = checked(frame.messages, understood).inspect_err(|_| contact.count_refused())?;
+    let mut messages = checked(frame.messages, understood).inspect_err(|_| contact.count_refused())?;
     if !is_gone && (1..=BULLETIN_BYTES_MAX).contains(&frame.bulletin.len()) {
         contact.set_bulletin(Some(&frame.bulletin));
     }
-    for message in messages.into_iter().filter(|message| !is_gone || is_answered_to_removed(message)) {
-        if !sink(NodeId(route.from), message) {
-            contact.count_drop();
-        }
+    messages.retain(|message| !is_gone || is_answered_to_removed(message));
+    for _ in 0..sink(NodeId(route.from), messages) {
+        contact.count_drop();
     }
     Ok(())
 }

@@ -24,6 +24,7 @@ mod gauges;
 mod hello;
 mod holds;
 mod incoming;
+mod lease_convert;
 mod link_task;
 mod log_limit;
 mod outbox;

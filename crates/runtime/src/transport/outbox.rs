@@ -16,6 +16,7 @@ use tokio_stream::Stream;
 use super::convert::{self, ENTRY_BYTES_MAX, GRPC_BYTES_MAX, ITEMS_MAX};
 use super::link_task::LinkTask;
 use super::proto;
+use crate::driver::Departure;
 
 /// A frame is closed when it holds this many bytes; a larger message goes alone.
 const FRAME_BYTES: usize = 1 << 20;
@@ -80,10 +81,14 @@ impl Outbox {
     }
 
     /// Puts a message at the end. Never blocks for longer than another push or a frame takes.
-    pub(super) fn push(&self, message: Message) -> Result<(), SendError> {
+    pub(super) fn push(&self, message: Message, departure: Departure) -> Result<(), SendError> {
         let result = self.try_push(message);
         if result.is_err() {
             self.failures.inc();
+        }
+        // Also after a failure, because earlier messages may have waited for this one.
+        if departure == Departure::Now {
+            self.wake_stream();
         }
         result
     }
@@ -116,7 +121,13 @@ impl Outbox {
         state.bytes += size;
         state.messages.extend(parts.iter_mut().filter_map(|(message, size)| Some((message.take()?, *size))));
         self.length.set(to_gauge(state.messages.len()));
+        Ok(())
+    }
+
+    fn wake_stream(&self) {
+        let mut state = self.lock();
         let waker = state.waker.take();
+        let size = state.bytes;
         let is_small = std::mem::replace(&mut state.last_size, size).max(size) <= DIRECT_BYTES_MAX;
         let task = state.task.upgrade().filter(|_| is_small);
         drop(state);
@@ -125,7 +136,6 @@ impl Outbox {
             (Some(waker), None) => waker.wake(),
             (None, _) => {}
         }
-        Ok(())
     }
 
     /// Names the task that will poll the next stream.

@@ -111,9 +111,9 @@ impl Peers {
     ///
     /// # Errors
     /// The message was dropped: the caller raises `Event::SendDropped`.
-    pub fn send(&self, to: NodeId, message: Message) -> Result<(), SendError> {
+    pub fn send(&self, to: NodeId, message: Message, departure: driver::Departure) -> Result<(), SendError> {
         let links = self.0.links.read();
-        links.get(&to).ok_or(SendError::UnknownPeer)?.outbox.push(message)
+        links.get(&to).ok_or(SendError::UnknownPeer)?.outbox.push(message, departure)
     }
 
     /// Sends a snapshot, in place of one that is on its way to the same peer. How it ends is told to

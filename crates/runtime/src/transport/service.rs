@@ -34,9 +34,10 @@ use super::witness::WitnessState;
 use super::{administration, dial};
 use crate::listener::PortListener;
 
-/// Takes checked messages; false: no room, the message is dropped. Called in the order of arrival from each
+/// Takes the checked messages of a frame, and returns how many it has dropped for lack of room.
+/// Called in the order of arrival from each
 /// peer, from several threads at once; must not block.
-pub type MessageSink = Arc<dyn Fn(NodeId, Message) -> bool + Send + Sync>;
+pub type MessageSink = Arc<dyn Fn(NodeId, Vec<Message>) -> usize + Send + Sync>;
 
 /// What a replica gives to the peer port of its node.
 #[derive(Clone)]

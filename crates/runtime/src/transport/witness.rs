@@ -48,12 +48,12 @@ impl WitnessState {
             all.retain(|_, promised| Arc::strong_count(promised) > 1);
         }
         let most = Arc::clone(all.entry(from).or_default());
-        Arc::new(move |from, message| {
-            if let Some(promised) = Promised::by(&message) {
+        Arc::new(move |from, messages| {
+            for promised in messages.iter().filter_map(Promised::by) {
                 let mut most = most.lock();
                 *most = promised.max(*most);
             }
-            sink(from, message)
+            sink(from, messages)
         })
     }
 

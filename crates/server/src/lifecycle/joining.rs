@@ -471,7 +471,7 @@ impl Joining {
         let administration = Arc::new(Administration { replica, to_leader, rules: self.rules() });
         self.peer_service.run(ReplicaPort {
             snapshots: inbox.snapshots(),
-            sink: Arc::new(move |from, message| sink.deliver(from, message)),
+            sink: Arc::new(move |from, messages| sink.deliver_frame(from, messages)),
             peers: peers.clone(),
             administrator: administration.clone(),
             reports: {
@@ -488,7 +488,7 @@ impl Joining {
         );
         let snapshots = peers.clone();
         driver::Outlets {
-            send: Arc::new(move |to, message| peers.send(to, message).is_ok()),
+            send: Arc::new(move |to, message, departure| peers.send(to, message, departure).is_ok()),
             send_snapshot: Arc::new(move |cut| snapshots.send_snapshot(cut)),
             on_configuration: Box::new(configure),
         }

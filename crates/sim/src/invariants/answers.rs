@@ -39,6 +39,8 @@ pub(super) struct Replay {
     told: usize,
     /// When the time of each lease last began.
     pub(super) lease_begins: BTreeMap<LeaseId, Instant>,
+    pub(super) expiries: BTreeMap<LeaseId, super::leases::Expiry>,
+    pub(super) renewals_in_memory: u64,
 }
 
 impl Invariants {
@@ -131,12 +133,12 @@ impl Replay {
         } else {
             command_digest(data)
         };
-        let answer = if command.is_void(entry.term) {
+        let answer = if command.is_void(entry.term, self.level) {
             Ok(TxnResult { revision: self.model.revision(), ..TxnResult::default() })
         } else if let Some(refusal) = refusal {
             Err(SubmitError::Denied { refusal, revision: self.model.revision() })
         } else {
-            now.map_or(Ok(()), |now| self.check_leases(&command.action, now))?;
+            now.map_or(Ok(()), |now| self.check_leases(entry.index, &command.action, now))?;
             let answer = self.model.apply(entry.index, entry.time, &command);
             self.permissions.note_grants(self.level, submission.principal.as_ref(), &self.model);
             if let Some(now) = now {
@@ -157,7 +159,7 @@ impl Replay {
     fn expects(&mut self, command: &Command) -> bool {
         if matches!(
             command.action,
-            Action::Compact(_) | Action::Expire { .. } | Action::NoteRemaining(_) | Action::SetQuota(_)
+            Action::Compact(_) | Action::Expire { .. } | Action::NoteRemaining { .. } | Action::SetQuota(_)
         ) {
             // Leaders propose them, too.
             return true;

@@ -27,6 +27,27 @@ impl Invariants {
         broken("a lease ends before its leader's reign", what)
     }
 
+    /// A node acknowledges a renewal in memory, from its state after the entry `applied`. When it `arrived`, clients knew of `known`.
+    pub(crate) fn renewed(
+        &mut self,
+        id: LeaseId,
+        arrived: Instant,
+        known: LogIndex,
+        applied: LogIndex,
+    ) -> CheckResult {
+        if applied < known {
+            let what =
+                format!("clients knew of entry {known}, and lease {id} is renewed as of entry {applied}");
+            return broken("linearizable", what);
+        }
+        self.replay.renewals_in_memory += 1;
+        let begin = self.replay.lease_begins.entry(id).or_default();
+        *begin = arrived.max(*begin);
+        // The response may come after the lease has ended.
+        let expiry = self.replay.expiries.get(&id).filter(|expiry| expiry.index > applied);
+        expiry.map_or(Ok(()), |expiry| check_life(id, expiry.ttl, expiry.at.since(arrived)))
+    }
+
     pub(crate) fn lease_exists(&self, id: LeaseId) -> bool {
         self.replay.model.leases().any(|lease| lease.id == id)
     }
@@ -53,17 +74,43 @@ impl Replay {
     }
 
     /// These leases are about to end.
-    pub(super) fn check_leases(&self, action: &Action, now: Instant) -> CheckResult {
+    pub(super) fn check_leases(&mut self, index: LogIndex, action: &Action, now: Instant) -> CheckResult {
         let Action::Expire { leases, .. } = action else { return Ok(()) };
         for lease in self.model.leases().filter(|lease| leases.contains(&(lease.id, lease.index))) {
             let ttl = Duration::from_secs(lease.ttl_seconds);
-            let lived = self.lease_begins.get(&lease.id).map_or(ttl, |begin| now.since(*begin));
-            // The clock that counted may run faster than this one, by a twentieth.
-            if lived + ttl / 20 < ttl {
-                let what = format!("lease {} of {ttl:?} ends {lived:?} after its last renewal", lease.id);
-                return broken("no lease ends early", what);
-            }
+            self.expiries.insert(lease.id, Expiry { index, at: now, ttl });
+            check_life(
+                lease.id,
+                ttl,
+                self.lease_begins.get(&lease.id).map_or(ttl, |begin| now.since(*begin)),
+            )?;
         }
         Ok(())
+    }
+}
+
+/// The latest time that a lease has ended for lack of renewals.
+pub(super) struct Expiry {
+    index: LogIndex,
+    at: Instant,
+    ttl: Duration,
+}
+
+fn check_life(id: LeaseId, ttl: Duration, lived: Duration) -> CheckResult {
+    // The clock that counted may run faster than this one, by a twentieth.
+    if lived + ttl / 20 < ttl {
+        return broken(
+            "no lease ends early",
+            format!("lease {id} of {ttl:?} ends {lived:?} after its last renewal"),
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+impl Invariants {
+    /// How many renewals were acknowledged without an entry.
+    pub(crate) fn renewals_in_memory(&self) -> u64 {
+        self.replay.renewals_in_memory
     }
 }

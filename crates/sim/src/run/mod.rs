@@ -323,6 +323,12 @@ impl Runner {
         cluster.run_clients(false);
         if cluster.bears_leases() {
             cluster.must_end_leases(patience);
+            if cluster.setup().churn.is_none()
+                && cluster.setup().workload.leases > 0
+                && cluster.setup().seed.is_multiple_of(3)
+            {
+                cluster.must_end_lease_among_elections(patience);
+            }
         }
         let limit = cluster.now().after(patience);
         if !cluster.run_until(limit, Cluster::is_settled) {

@@ -42,6 +42,8 @@ pub(super) fn said(message: &Message) -> String {
         Signal::Removed { .. } => format!("notifies {to} of its removal"),
         Signal::LostData { match_index, .. } => format!("notifies {to} that it lost entry {match_index}"),
         Signal::StateDigests { .. } => format!("sends {to} the digest of its state"),
+        Signal::LeaseQuestion(_) => format!("asks {to} about the renewals of leases"),
+        Signal::LeaseAnswer(_) => format!("tells {to} about the renewals of leases"),
     }
 }
 

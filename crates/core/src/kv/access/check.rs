@@ -165,7 +165,7 @@ impl<'a> Clearance<'a> {
                 Action::Compact(_)
                 | Action::SetQuota(_)
                 | Action::Expire { .. }
-                | Action::NoteRemaining(_) => false,
+                | Action::NoteRemaining { .. } => false,
             },
         }
     }

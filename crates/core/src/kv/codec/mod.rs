@@ -5,7 +5,7 @@
 //! | part | bytes |
 //! | --- | --- |
 //! | command | 1 version (1), 1 length of the idempotency key (0 for none), that key, action |
-//! | action | 1 kind: transaction (1); compaction (2): 8 revision; grant (3) of 8 lease for 8 seconds; revocation (4) of 8 lease; expiry (5) in 8 term: 8 lease and 8 index each, 0; remaining times (6): 8 lease, 8 index and 8 seconds each, 0; renewal (7): 8 lease each, 0; quota (8): 8 bytes; transaction with a new lease (9): 8 seconds to live, transaction |
+//! | action | 1 kind: transaction (1); compaction (2): 8 revision; grant (3) of 8 lease for 8 seconds; revocation (4) of 8 lease; expiry (5) in 8 term: 8 lease and 8 index each, 0; remaining times (6): 8 lease, 8 index and 8 seconds each, 0; renewal (7): 8 lease each, 0; quota (8): 8 bytes; transaction with a new lease (9): 8 seconds to live, transaction; remaining times in a term (10), which need level 12: 8 term, the rest as (6) |
 //! | transaction | compares, 0, operations for success, 0, operations for failure, 0 |
 //! | compare | 1 target: version (1), mod revision (2), create revision (3), lease (4), value (5); 1 relation: equal (1), not equal (2), less (3), greater (4); keys; 8 number, or value |
 //! | put | 1 kind (1), key, value, 1 lease: none (0), that of the key (1), this one (2): 8 lease |
@@ -96,6 +96,7 @@ const NOTE_REMAINING: u8 = 6;
 const RENEW: u8 = 7;
 const SET_QUOTA: u8 = 8;
 const TXN_WITH_LEASE: u8 = 9;
+const NOTE_IN_TERM: u8 = 10;
 /// Where a kind is expected: the list ends.
 const END: u8 = 0;
 /// An operation, and its result.
@@ -193,6 +194,7 @@ impl Command {
         match data.first() {
             _ if access::has_login_id(data) => super::access::LOGOUT_LEVEL,
             _ if access::rotates_passwords(data) => super::access::ROTATION_LEVEL,
+            _ if is_note_in_term(data) => super::RENEWAL_LEVEL,
             _ if bound_of(data).is_some() => BOUND_LEVEL,
             _ if compressed::is_compressed(data) => COMPRESSION_LEVEL,
             _ if access::revokes_empty_leases(data) => super::access::state::DELTA_LEVEL,
@@ -256,12 +258,13 @@ fn decode_command(mut rest: Bytes) -> Result<Command, Undecodable> {
             }
             Action::Expire { term, leases }
         }
-        [NOTE_REMAINING] => {
+        [kind @ (NOTE_REMAINING | NOTE_IN_TERM)] => {
+            let term = if kind == NOTE_IN_TERM { Some(Term(take_u64(&mut rest)?)) } else { None };
             let mut times = Vec::new();
             while let Some(lease) = take_lease(&mut rest)? {
                 times.push((lease, LogIndex(take_u64(&mut rest)?), take_u64(&mut rest)?));
             }
-            Action::NoteRemaining(times)
+            Action::NoteRemaining { term, times }
         }
         [RENEW] => {
             let mut leases = Vec::new();
@@ -278,6 +281,11 @@ fn decode_command(mut rest: Bytes) -> Result<Command, Undecodable> {
     } else {
         Err(Malformed("trailing bytes after the command"))
     }
+}
+
+/// Only a leader proposes such a note, and names neither an idempotency key nor a principal.
+fn is_note_in_term(data: &[u8]) -> bool {
+    super::framing::without_prefixes(data).starts_with(&[VERSION, 0, NOTE_IN_TERM])
 }
 
 /// About as many bytes as an action takes, if it is a put.
@@ -328,8 +336,9 @@ pub(super) fn encode_action(action: &Action, out: &mut Vec<u8>, put_value: &dyn 
             }
             out.put_u64_le(0);
         }
-        Action::NoteRemaining(times) => {
-            out.put_u8(NOTE_REMAINING);
+        Action::NoteRemaining { term, times } => {
+            out.put_u8(if term.is_some() { NOTE_IN_TERM } else { NOTE_REMAINING });
+            out.extend(term.iter().flat_map(|term| term.0.to_le_bytes()));
             for (lease, index, seconds) in times {
                 out.put_slice([lease.0, index.0, *seconds].map(u64::to_le_bytes).as_flattened());
             }

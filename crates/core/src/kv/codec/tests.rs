@@ -49,6 +49,16 @@ fn mixed() -> Command {
     Txn { compares, success, failure: [delete, put(None, Some(LeaseId(7)))].into() }.into()
 }
 
+/// Logs and archives of level 12 hold these bytes.
+#[test]
+fn a_stored_note_of_a_term_opens_and_needs_its_level() {
+    let numbers = [7, 3, 6, 5, 0].map(u64::to_le_bytes);
+    let stored = Bytes::from([&[1, 0, 10], numbers.as_flattened()].concat());
+    let note = Action::NoteRemaining { term: Some(Term(7)), times: vec![(LeaseId(3), LogIndex(6), 5)] };
+    assert_eq!(Command::decode(&stored), Ok(note.into()));
+    assert_eq!(Command::feature_level(&stored), FeatureLevel(12));
+}
+
 fn lease_actions() -> [Action; 6] {
     let lease = LeaseId(3);
     [
@@ -56,7 +66,10 @@ fn lease_actions() -> [Action; 6] {
         Action::TxnWithLease { ttl_seconds: 60, txn: nested(2) },
         Action::Revoke(lease),
         Action::Expire { term: Term(2), leases: vec![(lease, LogIndex(5)), (LeaseId(4), LogIndex(0))] },
-        Action::NoteRemaining(vec![(lease, LogIndex(6), 5), (LeaseId(4), LogIndex(0), 0)]),
+        Action::NoteRemaining {
+            term: None,
+            times: vec![(lease, LogIndex(6), 5), (LeaseId(4), LogIndex(0), 0)],
+        },
         Action::Renew(vec![lease, LeaseId(4)]),
     ]
 }

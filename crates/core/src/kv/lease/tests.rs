@@ -84,7 +84,10 @@ fn leases_expire_with_a_revision_each_and_only_in_the_term_of_who_proposed_it() 
     let leases = [3, 9, 1].map(|lease| (LeaseId(lease), LogIndex(1))).to_vec();
     let expiry = Action::Expire { term: Term(4), leases };
     let command = Command::from(expiry.clone());
-    assert!(command.is_void(Term(5)) && !command.is_void(Term(4)));
+    assert!(
+        command.is_void(Term(5), crate::kv::RENEWAL_LEVEL)
+            && !command.is_void(Term(4), crate::kv::RENEWAL_LEVEL)
+    );
     let (result, rows) = apply(&mut store, expiry).unwrap();
     assert_eq!((result.revision, rows), (Revision(6), ["5.0 3", "6.0 1"].map(String::from).to_vec()));
     assert_eq!((keys(&store, 1), keys(&store, 2)), (None, Some("2".into())));
@@ -130,7 +133,10 @@ fn restored_leases_have_the_keys_that_they_have_now() {
         put("a", Some(0)).into(),
         Action::Grant { lease: LeaseId(1), ttl_seconds: 30 },
         put("c", Some(1)).into(),
-        Action::NoteRemaining(vec![(LeaseId(1), LogIndex(6), 12), (LeaseId(2), LogIndex(6), 12)]),
+        Action::NoteRemaining {
+            term: None,
+            times: vec![(LeaseId(1), LogIndex(6), 12), (LeaseId(2), LogIndex(6), 12)],
+        },
     ];
     for (index, action) in (1..).zip(actions) {
         store.execute_command(LogIndex(index), LogTime(0), action.into(), &mut records).unwrap();
@@ -145,4 +151,13 @@ fn restored_leases_have_the_keys_that_they_have_now() {
             LeaseRecord { index: LogIndex(8), id: LeaseId(1), ttl_seconds: 30, remaining_seconds: 12 };
         assert_eq!(restored.lease(LeaseId(1)).unwrap().record(), &record);
     }
+}
+
+#[test]
+fn a_note_counts_only_in_its_term_once_leases_are_renewed_in_memory() {
+    let note =
+        |term| Command::from(Action::NoteRemaining { term, times: vec![(LeaseId(1), LogIndex(1), 5)] });
+    let [before, since] = [11, 12].map(kuberaft_types::FeatureLevel);
+    assert!(!note(Some(Term(4))).is_void(Term(4), since) && note(Some(Term(4))).is_void(Term(5), since));
+    assert!(!note(None).is_void(Term(4), before) && note(None).is_void(Term(4), since));
 }

@@ -73,7 +73,7 @@ fn above_the_quota_nothing_is_added_until_a_tenth_of_it_is_free() {
     // Only the branch that is carried out counts.
     let unmet = Txn::delete("missing".into(), Condition::Present).compares;
     replica.apply(Txn { compares: unmet, failure: delete(19).success, ..put(19) }).unwrap();
-    replica.apply(Action::NoteRemaining(vec![(LEASE, LogIndex(2), 60)])).unwrap();
+    replica.apply(Action::NoteRemaining { term: None, times: vec![(LEASE, LogIndex(2), 60)] }).unwrap();
     replica.apply(Action::Compact(Revision(3))).unwrap();
     replica.apply(Action::Revoke(LEASE)).unwrap();
     replica.apply(delete(18)).unwrap();

@@ -108,3 +108,56 @@ fn an_earlier_revision_is_counted_whether_much_or_little_has_changed_since() {
     let future = RangeRequest { at: store.revision().next(), ..a_to_e() };
     assert_eq!(store.range(&future), Err(RevisionError::Future));
 }
+
+/// Thousands of keys, so that the index has inner nodes to pass over. They come and go in no order, most of them with a lease.
+#[test]
+fn the_ends_of_a_queue_and_earlier_counts_are_those_of_a_scan() {
+    use kuberaft_types::LeaseId;
+
+    let (mut store, mut random) = (Store::default(), kuberaft_types::internal::Random::new(1, 0));
+    apply(&mut store, Action::Grant { lease: LeaseId(1), ttl_seconds: 60 });
+    let mut counts = vec![0; 2];
+    let queue = Keys::prefix(b"q/");
+    let end = |descending, create_max| RangeRequest {
+        limit: 1,
+        sort: Some(Sort { by: SortBy::CreateRevision, descending }),
+        filter: Filter { create_max, ..Filter::default() },
+        ..RangeRequest::new(queue.clone())
+    };
+    for step in 0..6_000 {
+        let oldest = store.range(&end(false, Revision(0))).unwrap().rows.pop();
+        let mut key = || format!("{}/{:x}", random.pick(&["p", "q", "q", "r"]), random.below(4_000));
+        let (one, other) = (key(), key());
+        let txn = match (random.below(10), oldest) {
+            (0 | 1, Some(oldest)) => Txn::delete(oldest.shared_key(), Condition::Always),
+            (2, _) => Txn::delete(one.into(), Condition::Always),
+            (3, _) => put(one.as_bytes(), ""),
+            (4, _) if one != other => {
+                let success =
+                    [one, other].into_iter().flat_map(|key| put(key.as_bytes(), "").success).collect();
+                Txn { success, ..Txn::default() }
+            }
+            _ => put(one.as_bytes(), "").with_lease(LeaseId(1)),
+        };
+        apply(&mut store, txn);
+        counts.resize(usize::try_from(store.revision().0).unwrap() + 1, store.count(&queue));
+        if step % 20 != 0 {
+            continue;
+        }
+        let at = 1 + random.index(counts.len() - 1);
+        let earlier =
+            RangeRequest { at: Revision(at as u64), count_only: true, ..RangeRequest::new(queue.clone()) };
+        assert_eq!(store.range(&earlier).unwrap().count, counts[at], "at {at}");
+        for request in [false, true]
+            .into_iter()
+            .flat_map(|descending| [0, at as u64].map(|max| end(descending, Revision(max))))
+        {
+            // With room for two, it scans.
+            let RangeResult { mut rows, count, .. } =
+                store.range(&RangeRequest { limit: 2, ..request.clone() }).unwrap();
+            let more = rows.len() == 2;
+            rows.truncate(1);
+            assert_eq!(store.range(&request).unwrap(), RangeResult { rows, count, more }, "{request:?}");
+        }
+    }
+}

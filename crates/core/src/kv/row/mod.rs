@@ -27,6 +27,16 @@ use super::values::{Caching, StoredValue, ValueError, load_rows};
 #[derive(Clone)]
 pub struct Row(ThinArc<RowHead, u8>);
 
+/// What [`Row`]'s methods of the same names return.
+#[expect(missing_docs, reason = "the methods say what they are")]
+pub struct RowMetadata<'a> {
+    pub key: &'a [u8],
+    pub create_revision: Revision,
+    pub mod_revision: Revision,
+    pub version: u64,
+    pub lease: LeaseId,
+}
+
 #[derive(Clone)]
 enum RowHead {
     /// The revision is inverted, so that zero can mark the other variant and the head keeps its 16 bytes.
@@ -157,6 +167,11 @@ impl Row {
         Self(ThinArc::from_header_and_slice(self.0.header.header.clone(), self.bytes()))
     }
 
+    /// Whether one is a clone of the other.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.0.as_ptr() == other.0.as_ptr()
+    }
+
     /// How many clones share its memory, with this one.
     pub(super) fn owners(&self) -> usize {
         ThinArc::strong_count(&self.0)
@@ -208,13 +223,16 @@ impl Row {
     }
 
     /// All behind the head.
+    #[inline]
     fn bytes(&self) -> &[u8] {
         &self.0.slice
     }
 
-    fn number(&self, place: usize) -> u64 {
+    /// Reads the numbers, one with each call.
+    #[inline]
+    fn numbers(&self) -> impl FnMut() -> u64 {
         let mut bytes = self.bytes()[NUMBERS..].iter();
-        let mut next = || {
+        move || {
             let (mut number, mut shift) = (0, 0);
             for byte in &mut bytes {
                 number |= u64::from(byte & 0x7f) << shift;
@@ -224,11 +242,34 @@ impl Row {
                 shift += 7;
             }
             number
-        };
+        }
+    }
+
+    #[inline]
+    fn number(&self, place: usize) -> u64 {
+        let mut next = self.numbers();
         for _ in 0..place {
             next();
         }
         next()
+    }
+
+    /// All but the value, for less than its parts cost one by one.
+    #[must_use]
+    #[inline]
+    pub fn metadata(&self) -> RowMetadata<'_> {
+        let mut next = self.numbers();
+        let numbers: [u64; LEASE + 1] = std::array::from_fn(|_| next());
+        let key_bytes = usize::try_from(numbers[KEY_BYTES]).unwrap_or_default();
+        let mod_revision = self.mod_revision();
+        let created = if self.is_deletion() { 0 } else { mod_revision.0.wrapping_sub(numbers[AGE]) };
+        RowMetadata {
+            key: &self.bytes()[self.key_at()..][..key_bytes],
+            create_revision: Revision(created),
+            mod_revision,
+            version: numbers[VERSION],
+            lease: LeaseId(numbers[LEASE]),
+        }
     }
 
     /// When the change was made.
@@ -241,6 +282,7 @@ impl Row {
 
     /// Revision of the transaction that made the change.
     #[must_use]
+    #[inline]
     pub fn mod_revision(&self) -> Revision {
         match &self.0.header.header {
             RowHead::Inline { inverted_main, .. } => Revision(!inverted_main.get()),
@@ -274,10 +316,12 @@ impl Row {
         self.key_at()
     }
 
+    #[inline]
     fn key_at(&self) -> usize {
         (self.bytes()[KEY_AT] & !(IS_DELETION | IS_COMPRESSED)).into()
     }
 
+    #[inline]
     fn key_range(&self) -> Range<usize> {
         let at = self.key_at();
         at..at + usize::try_from(self.number(KEY_BYTES)).expect("it was the length of a slice")
@@ -285,12 +329,14 @@ impl Row {
 
     /// The key.
     #[must_use]
+    #[inline]
     pub fn key(&self) -> &[u8] {
         &self.bytes()[self.key_range()]
     }
 
     /// Whether the key is deleted.
     #[must_use]
+    #[inline]
     pub fn is_deletion(&self) -> bool {
         self.bytes()[KEY_AT] & IS_DELETION != 0
     }

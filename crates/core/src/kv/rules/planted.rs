@@ -73,6 +73,10 @@ impl StoreRules {
         SOUND.ignores(late) && !self.planted.is(Plant::DeposedLeaderEndsLeases)
     }
 
+    pub(in crate::kv) fn closes_leases(self) -> bool {
+        SOUND.closes_leases() && !self.planted.is(Plant::RenewalAfterIdle)
+    }
+
     pub(in crate::kv) fn ends_at(self, lease: &LeaseRecord, now: Instant, known: Option<Instant>) -> Instant {
         if self.planted.is(Plant::LeaseBeginsAgain) {
             return now.after(Duration::from_secs(lease.ttl_seconds));

@@ -56,6 +56,12 @@ impl StoreRules {
         late
     }
 
+    /// Whether the leader sends a lease's renewals through the log once it has proposed to note or to end it. It must, because the
+    /// proposal rests on the last renewal in its memory.
+    pub(in crate::kv) fn closes_leases(self) -> bool {
+        true
+    }
+
     /// When a lease ends that was changed by `now`, and of which its end was `known` before. Only a renewal begins its time
     /// again: the remaining time that a leader notes is rounded up, and some time ago.
     pub(in crate::kv) fn ends_at(self, lease: &LeaseRecord, now: Instant, known: Option<Instant>) -> Instant {

@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::WatcherId;
+use super::ranges::WatchedRanges;
 use crate::kv::Keys;
 
-/// Finds the watchers of a key without a look at those of other keys: exact keys and prefixes are looked up. Only other
-/// ranges, which are rare, are tried one by one.
+/// Finds the watchers of a key without a look at those of other keys: exact keys and prefixes are looked up, and other
+/// ranges are searched.
 #[derive(Debug, Default)]
 pub(super) struct Interest {
     exact: BTreeMap<Bytes, BTreeSet<WatcherId>>,
     /// By length.
     prefixes: BTreeMap<usize, BTreeMap<Bytes, BTreeSet<WatcherId>>>,
-    ranges: BTreeMap<WatcherId, Keys>,
+    ranges: WatchedRanges,
 }
 
 impl Interest {
@@ -25,7 +26,7 @@ impl Interest {
                 let prefixes = self.prefixes.entry(prefix.len()).or_default();
                 prefixes.entry(prefix).or_default().insert(id);
             }
-            _ => _ = self.ranges.insert(id, keys.clone()),
+            _ => self.ranges.insert(id, keys),
         }
     }
 
@@ -40,7 +41,7 @@ impl Interest {
                     }
                 }
             }
-            _ => _ = self.ranges.remove(&id),
+            _ => self.ranges.remove(id, keys),
         }
     }
 
@@ -53,8 +54,9 @@ impl Interest {
         let exact = self.exact.get(key).into_iter().flatten();
         let prefixes = self.prefixes.range(..=key.len());
         let prefixes = prefixes.filter_map(|(length, prefixes)| prefixes.get(&key[..*length])).flatten();
-        let ranges = self.ranges.iter().filter(|(_, keys)| keys.contains(key)).map(|(id, _)| id);
-        exact.chain(prefixes).chain(ranges).copied()
+        let mut ranges = Vec::new();
+        self.ranges.find(key, &mut ranges);
+        exact.chain(prefixes).copied().chain(ranges)
     }
 }
 

@@ -14,6 +14,7 @@
 
 pub(super) mod compacted;
 mod interest;
+mod ranges;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +40,8 @@ const CHANGE_BYTES_MIN: usize = QUEUE_BYTES_MAX / QUEUE_CHANGES_MAX;
 const QUEUE_PLACES_KEPT: usize = 4;
 /// Changes of the history that one delivery examines at most, so that others wait only briefly.
 const EXAMINED_MAX: usize = 4_096;
+/// Finding a change through the index costs as much as examining so many in the history.
+const EXAMINED_PER_LOOKUP: u64 = 16;
 /// A part of a revision ends when its changes keep this much in memory.
 const PART_BYTES: u64 = 512 << 10;
 /// More changes than this are published from a view of the history, which takes no memory for each.
@@ -76,6 +79,8 @@ struct Watcher {
     /// The matching changes from `next` up to the hub's revision. `None`: they have to be read from the history.
     queue: Option<VecDeque<RowChange>>,
     queued_bytes: usize,
+    /// Since it fell behind, it was found to have too many changes for a queue.
+    is_scanning: bool,
 }
 
 /// What a watcher receives at one time.
@@ -162,7 +167,15 @@ impl WatchHub {
         self.next_id += 1;
         self.interest.add(id, &keys);
         let queue = (next > self.revision).then(VecDeque::new);
-        let watcher = Watcher { keys, next, next_sub: 0, is_within_revision: false, queue, queued_bytes: 0 };
+        let watcher = Watcher {
+            keys,
+            next,
+            next_sub: 0,
+            is_within_revision: false,
+            queue,
+            queued_bytes: 0,
+            is_scanning: false,
+        };
         self.watchers.insert(id, Box::new(watcher));
         id
     }
@@ -279,6 +292,12 @@ impl WatchHub {
             // A watcher that has received more from another node stays where it is.
             return Ok(Delivery { through: watcher.next.prev(), ..Delivery::default() });
         }
+        if watcher.queue.is_none()
+            && watcher.refill(rules, now, revision, ALL_QUEUES_BYTES_MAX - self.queued_bytes)
+        {
+            self.queued_bytes += watcher.queued_bytes;
+            self.interest.add(id, &watcher.keys);
+        }
         let Some(queue) = &mut watcher.queue else {
             let kept = self.compacted.iter_mut().find_map(|kept| kept.read_from(watcher.next));
             let delivery = watcher.catch_up(rules, kept.unwrap_or(now), revision, bytes_max);
@@ -347,6 +366,31 @@ impl Watcher {
         std::mem::take(&mut self.queued_bytes)
     }
 
+    /// Tries to get its queue back without a scan of the history, if that takes at most `room` bytes. Thousands of watchers resume
+    /// together when a member restarts, and most of them have missed few changes or none.
+    fn refill(&mut self, rules: StoreRules, now: &View, revision: Revision, room: usize) -> bool {
+        if std::mem::replace(&mut self.is_scanning, true)
+            || self.next_sub > 0
+            || self.is_within_revision
+            || now.first_available(self.next) > self.next
+        {
+            return false;
+        }
+        let worthwhile = now.history_counts(self.next.prev()).0.changes / EXAMINED_PER_LOOKUP;
+        let count_max = usize::try_from(worthwhile).unwrap_or(usize::MAX).min(QUEUE_CHANGES_MAX);
+        let Some(mut changes) = now.changes_of(&self.keys, self.next, count_max) else { return false };
+        // The hub has yet to offer the later ones.
+        changes.retain(|change| change.row().mod_revision() <= revision);
+        let bytes = changes.iter().map(|change| queued_bytes(change)).sum();
+        if bytes > room.min(QUEUE_BYTES_MAX) {
+            return false;
+        }
+        self.queue = Some(changes.into_iter().map(|change| rules.event(change)).collect());
+        self.queued_bytes = bytes;
+        self.is_scanning = false;
+        true
+    }
+
     /// Reads from the history up to `revision`.
     fn catch_up(
         &mut self,
@@ -404,6 +448,7 @@ impl Watcher {
         let through = revision.min(now.revision());
         self.next = through.next();
         self.queue = (through == revision).then(VecDeque::new);
+        self.is_scanning = false;
         Ok(Delivery { changes, through, more: through < revision, is_partial: false })
     }
 }

@@ -464,3 +464,30 @@ fn a_watcher_returns_the_memory_of_a_burst() {
     assert!(queue_memory_bytes(&watched.hub) <= 64);
     assert_eq!(watched.hub.queued_bytes, 0);
 }
+
+#[test]
+fn a_watcher_that_resumes_does_not_scan_the_changes_of_other_keys() {
+    let mut watched = Watched::default();
+    for number in 0..3 * EXAMINED_MAX {
+        match number {
+            100 | 9_000 | 9_001 => watched.put("mine/b", 1),
+            5_000 => watched.apply(Txn::delete("mine/b".into(), Condition::Always)),
+            7_000 => watched.put("mine/a", 1),
+            _ => watched.put(&format!("other/{number}"), 1),
+        }
+    }
+    watched.publish();
+    let id = watched.hub.watch(prefix("mine/"), Some(Revision(103)));
+    let quiet = watched.hub.watch(Keys::One("mine".into()), Some(Revision(2)));
+    let published = watched.store.revision();
+    watched.put("mine/a", 1);
+
+    let delivery = watched.take(id, usize::MAX).unwrap();
+    let expected = [(5_002, "mine/b"), (7_002, "mine/a"), (9_002, "mine/b"), (9_003, "mine/b")];
+    assert_eq!(shown(&delivery), expected.map(|(revision, key)| (revision, key.to_owned())));
+    assert_eq!(delivery.changes[0].previous().map(Row::mod_revision), Some(Revision(102)));
+    assert_eq!((delivery.through, delivery.more), (published, false));
+    assert_eq!(watched.take(quiet, usize::MAX), Ok(Delivery { through: published, ..Delivery::default() }));
+    assert_eq!(watched.publish(), [id]);
+    assert_eq!(shown(&watched.take(id, usize::MAX).unwrap()), [(published.0 + 1, "mine/a".to_owned())]);
+}

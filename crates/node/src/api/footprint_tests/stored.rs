@@ -4,8 +4,8 @@ use kuberaft_core::kv::access::{
     AccessChange, Declaration, DeclaredUser, Permission, Principal, Rights, TenantQuota,
 };
 use kuberaft_core::kv::{
-    Action, Command, FOOTPRINT_LEVEL, Keys, KnownLeader, LeaseTimer, Op, RangeRequest, Sort, SortBy,
-    StateRecord, Store, Submission, Work,
+    Action, Command, FOOTPRINT_LEVEL, Keys, KnownLeader, LeaseTimer, Op, RangeRequest, Renewals, Sort,
+    SortBy, StateRecord, Store, Submission, Work,
 };
 use kuberaft_core::wall_time::{ClockReading, WallTime};
 use kuberaft_types::{Instant, LeaseId, LogIndex, LogTime, Term};
@@ -21,6 +21,7 @@ const FIXED_BYTES: i64 = 16 << 10;
 struct Member {
     store: Store,
     timer: LeaseTimer,
+    renewals: Renewals,
     applied: u64,
 }
 
@@ -41,6 +42,7 @@ impl Member {
     fn grant(&mut self, id: usize) -> LeaseId {
         let lease = LeaseId((id as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1);
         self.apply(Action::Grant { lease, ttl_seconds: 3_600 });
+        self.renewals.lock().witness(self.store.active_lease(lease).as_slice());
         lease
     }
 
@@ -69,7 +71,15 @@ fn measuring(test: impl FnOnce(&mut Member, &Meter) + Send) {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             meter.attach();
-            test(&mut Member { store: Store::default(), timer: LeaseTimer::default(), applied: 0 }, meter);
+            test(
+                &mut Member {
+                    store: Store::default(),
+                    timer: LeaseTimer::default(),
+                    renewals: Renewals::default(),
+                    applied: 0,
+                },
+                meter,
+            );
         });
     });
 }

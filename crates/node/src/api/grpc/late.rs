@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::vec::IntoIter;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kuberaft_core::kv::Row;
+use kuberaft_core::kv::{Row, RowMetadata};
 use kuberaft_types::Revision;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
@@ -313,17 +313,21 @@ struct PieceWriter<'a> {
 impl PieceWriter<'_> {
     fn row(&mut self, field: u32, row: &Row, keys_only: bool) {
         let (fields, out) = (KeyFields::of(row, keys_only), &mut self.piece);
-        put_field_head(field, fields.size_bytes(), out);
-        put_field_head(KEY, fields.key.len(), out);
-        out.put_slice(fields.key);
-        for (field, number) in fields.present() {
-            encode_key(field, WireType::Varint, out);
-            encode_varint(number, out);
+        let mut after_key = SmallFields::default();
+        fields.present().for_each(|(field, number)| after_key.put(field, WireType::Varint, number));
+        if fields.value_bytes > 0 {
+            after_key.put(VALUE, WireType::LengthDelimited, fields.value_bytes as u64);
+        }
+        let bytes = field_bytes(KEY, fields.key.len()) + after_key.length + fields.value_bytes;
+        let mut before_key = SmallFields::default();
+        before_key.put(field, WireType::LengthDelimited, bytes as u64);
+        before_key.put(KEY, WireType::LengthDelimited, fields.key.len() as u64);
+        for part in [before_key.bytes(), fields.key, after_key.bytes()] {
+            out.extend_from_slice(part);
         }
         if fields.value_bytes == 0 {
             return;
         }
-        put_field_head(VALUE, fields.value_bytes, out);
         if fields.value_bytes > COPIED_BYTES_MAX {
             self.ready.extend([out.split().freeze(), row.shared_value()]);
         } else {
@@ -369,15 +373,11 @@ struct KeyFields<'a> {
 
 impl<'a> KeyFields<'a> {
     fn of(row: &'a Row, keys_only: bool) -> Self {
+        let RowMetadata { key, create_revision, mod_revision, version, lease } = row.metadata();
         Self {
-            key: row.key(),
+            key,
             value_bytes: if keys_only { 0 } else { row.value_len() },
-            numbers: [
-                (2, row.create_revision().0),
-                (3, row.mod_revision().0),
-                (4, row.version()),
-                (6, row.lease().0),
-            ],
+            numbers: [(2, create_revision.0), (3, mod_revision.0), (4, version), (6, lease.0)],
         }
     }
 
@@ -394,6 +394,37 @@ impl<'a> KeyFields<'a> {
 
     fn field_bytes(&self, field: u32) -> usize {
         field_bytes(field, self.size_bytes())
+    }
+}
+
+/// Up to five numbers or lengths with their fields. The library's encoder grows its buffer for each byte, which took most of the time
+/// of a list.
+struct SmallFields {
+    buffer: [u8; 64],
+    length: usize,
+}
+
+impl Default for SmallFields {
+    fn default() -> Self {
+        Self { buffer: [0; 64], length: 0 }
+    }
+}
+
+impl SmallFields {
+    fn put(&mut self, field: u32, kind: WireType, number: u64) {
+        for mut varint in [u64::from(field) << 3 | kind as u64, number] {
+            while varint >= 0x80 {
+                self.buffer[self.length] = 0x80 | varint.to_le_bytes()[0];
+                self.length += 1;
+                varint >>= 7;
+            }
+            self.buffer[self.length] = varint.to_le_bytes()[0];
+            self.length += 1;
+        }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        &self.buffer[..self.length]
     }
 }
 

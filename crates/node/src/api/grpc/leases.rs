@@ -79,7 +79,7 @@ impl Call {
     }
 
     pub(super) async fn lease_leases(&self, _: LeaseLeasesRequest) -> Result<LateMessage, Status> {
-        let leases = self.service.leasing.list(&self.permit, self.deadline()).await?;
+        let leases = self.service.leasing.list(&self.permit, false, self.deadline()).await?;
         let (header, bytes) = (self.header_now()?, leases.len_max() * LISTED_BYTES);
         let encode = move || {
             let leases = leases.iter().map(|lease| LeaseStatus { id: lease.record().id.0.cast_signed() });

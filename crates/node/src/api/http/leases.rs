@@ -45,7 +45,7 @@ pub(super) fn check_ttl(ttl_seconds: u64) -> Result<(), Problem> {
 pub(super) async fn list(call: &Call, request: Request) -> HttpResult {
     let parameters = Parameters::parse(request.uri().query(), &["timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
-    let leases = call.service.leasing.list(&call.permit, deadline).await?;
+    let leases = call.service.leasing.list(&call.permit, true, deadline).await?;
     let shows = call.service.access.shows_lease_user(&call.permit);
     let bytes = leases.len_max() * LISTED_BYTES;
     // One at a time, because a list of them would take as much memory again as its text.

@@ -99,7 +99,7 @@ fn about(command: &Bytes) -> About {
         Action::Revoke(_) => (Some("lease_revoke"), None, None),
         Action::Expire { .. } => (Some("lease_expire"), None, None),
         Action::Renew(_) => (Some("lease_renew"), None, None),
-        Action::NoteRemaining(_) => (Some("lease_note"), None, None),
+        Action::NoteRemaining { .. } => (Some("lease_note"), None, None),
     }
 }
 

@@ -78,8 +78,10 @@ impl Subject<'_> {
                 Action::Txn(txn) | Action::TxnWithLease { txn, .. } => describe_txn(txn, line, may_apply),
                 Action::Grant { lease, .. } | Action::Revoke(lease) => line.add("lease", lease),
                 Action::Compact(revision) => line.add("change", format!("compact to revision {revision}")),
-                Action::SetQuota(_) | Action::Expire { .. } | Action::Renew(_) | Action::NoteRemaining(_) => {
-                }
+                Action::SetQuota(_)
+                | Action::Expire { .. }
+                | Action::Renew(_)
+                | Action::NoteRemaining { .. } => {}
             },
         }
     }

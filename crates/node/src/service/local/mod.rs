@@ -46,7 +46,7 @@ pub(super) struct Milestones {
     /// Whether the node has been ready since it started.
     pub(super) has_started: watch::Sender<bool>,
     pub(super) draining: watch::Sender<bool>,
-    pub(super) stale_readers: kuberaft_runtime::StaleReaders,
+    pub(in crate::service) stale_readers: kuberaft_runtime::StaleReaders,
 }
 
 /// What exists once the node has a replica.

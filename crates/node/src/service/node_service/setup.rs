@@ -14,7 +14,7 @@ use crate::credentials::ServiceAccounts;
 use crate::ledger::Resource;
 use crate::service::access::administrators::VerifyToken;
 use crate::service::audit::AuditLog;
-use crate::service::leases::LeaseKeeper;
+use crate::service::lease_keeper::LeaseKeeper;
 use crate::service::local::Running;
 use crate::service::members::{ListenToMember, MemberLinks};
 use crate::service::time::Time;

@@ -15,13 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuberaft_core::kv::{Action, Command};
 use kuberaft_raft::{
-    AdminRefusal, ApplyInput, Change, Event, HaltReason, LogInput, Message, Observation, Proposal, Refusal,
-    RoleName,
+    AdminRefusal, ApplyInput, Change, Event, HaltReason, LeaseCall, LogInput, Message, Observation, Proposal,
+    Refusal, RoleName,
 };
 use kuberaft_types::{Instant, LogIndex, NodeId, ProposalId, ReadId, RequestId, StagedId};
 
 pub use super::lanes::{LaneLimits, WriteSource};
 use super::lanes::{Lanes, Ticket};
+use super::renewals::RenewalProtocol;
 pub use super::routing::{Core, CoreOutput};
 
 /// Taken from one queue in one turn, so that no queue starves the others.
@@ -96,6 +97,15 @@ pub enum Request<W: Waiters> {
     /// A linearizable read.
     Read {
         /// Not answered later.
+        timeout: Duration,
+        /// For the answer.
+        reply: W::Read,
+    },
+    /// A linearizable read that renews leases in memory, or learns when they were renewed. It fails at once without a leader.
+    Leases {
+        /// Which leases.
+        call: Box<LeaseCall>,
+        /// Answered at most a heartbeat interval later.
         timeout: Duration,
         /// For the answer.
         reply: W::Read,
@@ -239,7 +249,8 @@ impl<W: Waiters> Dispatcher<W> {
     /// Numbers its requests from `first_id` on. That must be a random number: an answer to an earlier process must not
     /// fit.
     #[must_use]
-    pub fn new(core: Core, first_id: u64, credits: Credits) -> Self {
+    pub fn new(mut core: Core, first_id: u64, credits: Credits) -> Self {
+        core.leases.last_id = first_id;
         Self {
             lanes: Lanes::new(LaneLimits::default(), core.raft().settings().uncommitted_bytes_max),
             core,
@@ -319,6 +330,7 @@ impl<W: Waiters> Dispatcher<W> {
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
         let deadline = self.core.raft().next_deadline();
+        let deadline = self.core.leases.checks_at.map_or(deadline, |at| at.min(deadline));
         let resumes_at = self.lanes.resumes_at().filter(|_| self.has_credit());
         let deadline = self.lanes.next_deadline().into_iter().chain(resumes_at).fold(deadline, Instant::min);
         self.stopping.map_or(deadline, |since| deadline.min(since.after(DRAIN_TIMEOUT)))
@@ -367,8 +379,9 @@ impl<W: Waiters> Dispatcher<W> {
         self.expire_queued();
         if self.has_credit() {
             messages.take(MESSAGES_PER_TURN).for_each(|event| self.step(&clock, event));
-            self.take_requests(clock, requests.take(REQUESTS_PER_TURN));
+            self.take_requests(&clock, requests.take(REQUESTS_PER_TURN));
         }
+        self.core.step_leases(clock(), &mut self.out, RenewalProtocol::advance);
         let checks = cfg!(debug_assertions) || self.core.raft().settings().self_checks;
         if checks && self.writers.is_empty() && self.applying.is_empty() && self.undelivered.is_empty() {
             self.lanes.assert_idle();
@@ -378,7 +391,8 @@ impl<W: Waiters> Dispatcher<W> {
     /// Lets the core act on its deadline, if that has come.
     pub fn check_time(&mut self, clock: impl Fn() -> Instant) {
         if self.core.raft().next_deadline() <= clock() {
-            self.step(clock, Event::Timeout);
+            self.step(&clock, Event::Timeout);
+            self.core.step_leases(clock(), &mut self.out, RenewalProtocol::advance);
         }
     }
 
@@ -403,6 +417,11 @@ impl<W: Waiters> Dispatcher<W> {
                     let id = ReadId(self.last_id);
                     self.readers.insert(id, reply);
                     reads.entry(now.after(timeout)).or_default().push(id);
+                }
+                Request::Leases { call, timeout, reply } => {
+                    let id = ReadId(self.last_id);
+                    self.readers.insert(id, reply);
+                    self.core.leases.add(id, *call, now.after(timeout));
                 }
                 Request::ChangeMembers { change, expected, timeout, reply } => {
                     let (request, deadline) = (self.administrator(reply), now.after(timeout));
@@ -516,6 +535,12 @@ impl<W: Waiters> Dispatcher<W> {
         }
         self.applying.push_back(ApplyingWrites { committed_at: self.now, tickets, awaits_delivery: false });
         ApplyJob { inputs, writers, readers, cuts: std::mem::take(&mut self.cuts) }
+    }
+
+    /// Whether a later task of this turn sends `to` a message.
+    #[must_use]
+    pub fn has_message_for(&self, to: NodeId) -> bool {
+        self.out.sends.iter().any(|(receiver, _)| *receiver == to)
     }
 
     /// A message was dropped at once. `unsent` are the forwarded writes in it.

@@ -10,7 +10,7 @@ use kuberaft_replica::parts::archive::{ArchivePage, StateStamp};
 use kuberaft_types::{LogIndex, Revision};
 use tokio::sync::oneshot;
 
-use super::{GRACE, Handle, Refusal, ReplicaStatus, RoleName, Save, WriteSource, await_answer};
+use super::{GRACE, Handle, LeaseCall, Refusal, ReplicaStatus, RoleName, Save, WriteSource, await_answer};
 use crate::driver::clock;
 use crate::driver::doorbell::Doorbell;
 use crate::driver::messages::{ApplyPayer, Request, WriteReply};
@@ -46,6 +46,22 @@ impl Handle {
         reply.payer = payer;
         let _in_flight = self.gathering.add(Request::Write { command, timeout, reply });
         await_answer(self.gathering.wait_for(answer), timeout).await.map(|(answer, _receipt)| answer)
+    }
+
+    /// As [`Self::read_barrier`], but it also renews leases in memory, or learns when they were renewed.
+    ///
+    /// # Errors
+    /// Its time is up, or there is no leader. It does not wait for one.
+    pub async fn lease_barrier(&self, call: LeaseCall, timeout: Duration) -> Result<(), Refusal> {
+        let (reply, answer) = oneshot::channel();
+        let _in_flight = self.gathering.add(Request::Leases { call: Box::new(call), timeout, reply });
+        await_answer(self.gathering.wait_for(answer), timeout).await
+    }
+
+    /// The renewals of leases that this member remembers.
+    #[must_use]
+    pub fn renewals(&self) -> &kv::Renewals {
+        &self.links().renewals
     }
 
     /// Lets a lone request on the current runtime wake only one of its workers. That runtime must have I/O enabled.

@@ -187,7 +187,8 @@ impl MemoryMember {
     fn send(&mut self, log: &mut Vec<MemoryEntry>, term: Term, now: Duration) {
         for UnsentWrite { command, reply, .. } in self.unsent.drain(..) {
             let submission = Submission::decode(&command).unwrap();
-            if !matches!(&submission.work, Work::Command(command) if command.is_void(term)) {
+            if !matches!(&submission.work, Work::Command(command) if command.is_void(term, kuberaft_core::consensus::FEATURE_LEVEL))
+            {
                 self.appended.extend(reply.map(|reply| (log.len(), reply)));
                 log.push(MemoryEntry { time: log_time(now), bound: bound_of(&command), submission });
             }

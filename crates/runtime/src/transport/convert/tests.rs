@@ -99,6 +99,8 @@ fn every_message() -> Vec<Message> {
             ],
         }
         .into(),
+        lease_question(term),
+        lease_answer(term),
         Promise::VoteGranted { term }.into(),
         Promise::Appended { term, session, match_index: LogIndex(13), round: 3, stickiness_ms: u32::MAX }
             .into(),
@@ -250,4 +252,31 @@ fn refuses_malformed_answers_to_forwarded_writes() {
         Some(forwarded_answer::Outcome::Appended(position_to_wire(at(0, 0)))),
         "position 0@0 mixes zero and non-zero",
     );
+}
+
+const LEASE: kuberaft_raft::LeaseVersion =
+    kuberaft_raft::LeaseVersion { id: kuberaft_types::LeaseId(u64::MAX), set_by: LogIndex(4) };
+
+fn lease_question(term: Term) -> Message {
+    let call = kuberaft_raft::LeaseCall {
+        renewed: vec![LEASE],
+        wanted: vec![LEASE.id],
+        all_from: Some(kuberaft_types::LeaseId::NONE),
+    };
+    Signal::LeaseQuestion(Box::new(kuberaft_raft::LeaseQuestion { id: ReadId(3), term, call })).into()
+}
+
+fn lease_answer(term: Term) -> Message {
+    let age = std::time::Duration::from_millis(1_500);
+    let answer = kuberaft_raft::LeaseAnswer {
+        id: ReadId(3),
+        term,
+        index: LogIndex(9),
+        closed: vec![LEASE],
+        ages: vec![kuberaft_raft::RenewalAge { lease: LEASE, age }],
+        next_from: Some(LEASE.id),
+        horizon: 2 * age,
+        is_complete: true,
+    };
+    Signal::LeaseAnswer(Box::new(answer)).into()
 }

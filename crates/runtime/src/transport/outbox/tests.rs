@@ -46,8 +46,8 @@ fn what_waits_leaves_in_one_frame_in_order() {
     let mut frames = outbox.open(proto::Frame::default());
     assert_eq!(poll(&mut frames), Poll::Ready(Some(vec![])), "the first frame introduces");
     assert_eq!(poll(&mut frames), Poll::Pending);
-    outbox.push(message(1)).unwrap();
-    outbox.push(message(2)).unwrap();
+    outbox.push(message(1), Departure::Now).unwrap();
+    outbox.push(message(2), Departure::Now).unwrap();
     assert_eq!(outbox.length.get(), 2);
     assert_eq!(poll(&mut frames), Poll::Ready(Some(vec![message(1), message(2)])));
     assert_eq!(outbox.length.get(), 0);
@@ -64,34 +64,34 @@ fn a_push_notifies_the_stream() {
         let _ = Pin::new(&mut frames).poll_next(&mut Context::from_waker(&waker));
     }
     assert!(!woken.0.load(std::sync::atomic::Ordering::SeqCst));
-    outbox.push(message(1)).unwrap();
+    outbox.push(message(1), Departure::Now).unwrap();
     assert!(woken.0.load(std::sync::atomic::Ordering::SeqCst));
 }
 
 #[test]
 fn refuses_past_its_limits_and_counts() {
     let few = outbox(2, 1 << 20);
-    assert_eq!(few.push(message(1)), Err(SendError::NotConnected));
+    assert_eq!(few.push(message(1), Departure::Now), Err(SendError::NotConnected));
     let _frames = few.open(proto::Frame::default());
-    few.push(message(1)).unwrap();
-    few.push(message(2)).unwrap();
-    assert_eq!(few.push(message(3)), Err(SendError::QueueFull));
+    few.push(message(1), Departure::Now).unwrap();
+    few.push(message(2), Departure::Now).unwrap();
+    assert_eq!(few.push(message(3), Departure::Now), Err(SendError::QueueFull));
     assert_eq!(few.failures.get(), 2);
 
     let small = outbox(10, 1000);
     let _frames = small.open(proto::Frame::default());
-    small.push(forward(&[2000])).expect("one message always fits");
-    assert_eq!(small.push(message(1)), Err(SendError::QueueFull));
+    small.push(forward(&[2000]), Departure::Now).expect("one message always fits");
+    assert_eq!(small.push(message(1), Departure::Now), Err(SendError::QueueFull));
 }
 
 #[test]
 fn refuses_what_no_peer_would_take() {
     let outbox = outbox(10, 1 << 30);
     let _frames = outbox.open(proto::Frame::default());
-    assert_eq!(outbox.push(forward(&[ENTRY_BYTES_MAX + 1])), Err(SendError::TooLarge));
-    outbox.push(forward(&[ENTRY_BYTES_MAX])).unwrap();
+    assert_eq!(outbox.push(forward(&[ENTRY_BYTES_MAX + 1]), Departure::Now), Err(SendError::TooLarge));
+    outbox.push(forward(&[ENTRY_BYTES_MAX]), Departure::Now).unwrap();
     let answers = vec![(ProposalId(1), Ok(kuberaft_types::LogPosition::default())); ITEMS_MAX + 1];
-    assert_eq!(outbox.push(Signal::Forwarded { answers }.into()), Err(SendError::TooLarge));
+    assert_eq!(outbox.push(Signal::Forwarded { answers }.into(), Departure::Now), Err(SendError::TooLarge));
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn cuts_large_batches_of_forwarded_writes() {
     let outbox = outbox(10, 1 << 30);
     let mut frames = outbox.open(proto::Frame::default());
     let _ = poll(&mut frames);
-    outbox.push(forward(&[600 << 10, 600 << 10, 300 << 10, 2 << 20])).unwrap();
+    outbox.push(forward(&[600 << 10, 600 << 10, 300 << 10, 2 << 20]), Departure::Now).unwrap();
     let mut sizes = Vec::new();
     while let Poll::Ready(Some(messages)) = poll(&mut frames) {
         for message in messages {
@@ -116,7 +116,7 @@ fn a_frame_ends_at_its_limit_in_bytes() {
     let mut frames = outbox.open(proto::Frame::default());
     let _ = poll(&mut frames);
     for _ in 0..3 {
-        outbox.push(forward(&[400 << 10])).unwrap();
+        outbox.push(forward(&[400 << 10]), Departure::Now).unwrap();
     }
     let mut count = || match poll(&mut frames) {
         Poll::Ready(Some(messages)) => messages.len(),
@@ -130,12 +130,12 @@ fn closing_drops_what_waits_and_ends_the_stream() {
     let outbox = outbox(10, 1 << 20);
     let mut frames = outbox.open(proto::Frame::default());
     let _ = poll(&mut frames);
-    outbox.push(message(1)).unwrap();
+    outbox.push(message(1), Departure::Now).unwrap();
     let proposals = vec![(ProposalId(7), Bytes::from_static(b"x"))];
-    outbox.push(Signal::Forward { proposals }.into()).unwrap();
+    outbox.push(Signal::Forward { proposals }.into(), Departure::Now).unwrap();
     assert_eq!(outbox.close(), [ProposalId(7)], "a forwarded write that waits has certainly not left");
     assert_eq!((outbox.failures.get(), outbox.length.get()), (2, 0));
-    assert_eq!(outbox.push(message(2)), Err(SendError::NotConnected));
+    assert_eq!(outbox.push(message(2), Departure::Now), Err(SendError::NotConnected));
     assert_eq!(poll(&mut frames), Poll::Ready(None));
 }
 
@@ -145,7 +145,7 @@ fn an_abandoned_stream_takes_nothing_from_its_successor() {
     let mut old = outbox.open(proto::Frame::default());
     outbox.close();
     let mut new = outbox.open(proto::Frame::default());
-    outbox.push(message(1)).unwrap();
+    outbox.push(message(1), Departure::Now).unwrap();
     assert_eq!(poll(&mut old), Poll::Ready(Some(vec![])), "only its first frame is left");
     assert_eq!(poll(&mut old), Poll::Ready(None));
     let _ = poll(&mut new);

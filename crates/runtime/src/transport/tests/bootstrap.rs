@@ -1,6 +1,7 @@
 //! Nodes form a cluster although some restart, lose their data or are strangers.
 
 use super::*;
+use crate::driver::Departure;
 
 #[tokio::test]
 async fn a_restarted_founder_continues_with_the_same_ids_and_reaches_the_rest() {
@@ -53,7 +54,7 @@ async fn an_emptied_member_stays_out_and_says_why() {
     b.wait_for_reason("has no member with this node's id 0000000000000016").await;
     c_traffic.send(1, 1).await;
     assert_eq!(a_traffic.receive().await.0, 3);
-    assert!(a_traffic.peers.send(NodeId(2), message(1)).is_err());
+    assert!(a_traffic.peers.send(NodeId(2), message(1), Departure::Now).is_err());
     assert!(!forming.is_finished());
     assert_eq!(*b.disk.standing.lock(), Standing::Empty);
     forming.abort();

@@ -7,6 +7,7 @@ mod senders;
 mod snapshots;
 mod surroundings;
 
+use crate::driver::Departure;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -209,7 +210,9 @@ impl TestPeer {
         let peers = Peers::new(context, tokio::runtime::Handle::current());
         peers.set_peers(&names(members));
         self.service.run(ReplicaPort {
-            sink: Arc::new(move |from, message| to_inbox.send((from, message)).is_ok()),
+            sink: Arc::new(move |from, messages| {
+                messages.into_iter().map(|message| usize::from(to_inbox.send((from, message)).is_err())).sum()
+            }),
             peers: peers.clone(),
             snapshots,
             administrator: Arc::new(Unasked),
@@ -256,7 +259,7 @@ fn message(id: u64) -> Message {
 impl Traffic {
     /// Sends as soon as there is a stream.
     async fn send(&self, to: u64, id: u64) {
-        while let Err(dropped) = self.peers.send(NodeId(to), message(id)) {
+        while let Err(dropped) = self.peers.send(NodeId(to), message(id), Departure::Now) {
             assert!(matches!(dropped, SendError::NotConnected | SendError::UnknownPeer), "{dropped}");
             tokio::task::yield_now().await;
         }
@@ -359,7 +362,7 @@ async fn messages_arrive_in_order_and_again_after_a_restart_elsewhere() {
     drop(b_traffic);
     b.stop().await;
     assert_eq!(a_traffic.lost.recv().await, Some(NodeId(2)), "what was sent may be lost");
-    assert_eq!(a_traffic.peers.send(NodeId(2), message(0)), Err(SendError::NotConnected));
+    assert_eq!(a_traffic.peers.send(NodeId(2), message(0), Departure::Now), Err(SendError::NotConnected));
     let failures = a_traffic.metrics.raft_peer_send_failures_total.with_label_values(&["b"]);
     assert!(failures.get() >= 1);
 
@@ -423,7 +426,7 @@ async fn a_node_that_is_in_contact_can_be_answered() {
     let mut a_traffic = a.run(X, &[(2, "b")]);
     // b does not know its configuration yet.
     let mut b_traffic = b.run(X, &[]);
-    assert_eq!(b_traffic.peers.send(NodeId(9), message(1)), Err(SendError::UnknownPeer));
+    assert_eq!(b_traffic.peers.send(NodeId(9), message(1), Departure::Now), Err(SendError::UnknownPeer));
     a_traffic.send(2, 1).await;
     assert_eq!(b_traffic.receive().await, (1, message(1)));
     b_traffic.send(1, 2).await;
@@ -560,9 +563,8 @@ async fn a_full_sink_is_counted() {
     let a_traffic = a.run(X, &[]);
     let (tell, mut told) = mpsc::unbounded_channel();
     a.service.run(ReplicaPort {
-        sink: Arc::new(move |_, message| {
-            tell.send(message).unwrap();
-            false
+        sink: Arc::new(move |_, messages| {
+            messages.into_iter().map(|message| tell.send(message).unwrap()).count()
         }),
         peers: a_traffic.peers.clone(),
         snapshots: Arc::new(snapshots::Taker::default()),

@@ -1,5 +1,6 @@
 //! Messages of nodes that nobody knows, and of those that somebody who can be trusted knows.
 
+use crate::driver::Departure;
 use kuberaft_platform::metrics::Metrics;
 use kuberaft_platform::tls::{HeldSecret, PeerTls, Port};
 use kuberaft_types::{LogIndex, Term};
@@ -174,7 +175,7 @@ async fn a_leader_that_only_another_member_knows_is_heard() {
     a_traffic.peers.set_peers(&names(&[(1, "a"), (2, "b"), (4, "d")]));
     loop {
         // What leaves with a stream that is refused is lost.
-        let _ = d_traffic.peers.send(NodeId(2), message(1));
+        let _ = d_traffic.peers.send(NodeId(2), message(1), Departure::Now);
         if let Ok((from, message_of_d)) = b_traffic.inbox.try_recv() {
             assert_eq!((from, message_of_d), (NodeId(4), message(1)));
             return;
