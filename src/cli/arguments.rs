@@ -6,17 +6,22 @@ use std::path::Path;
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
 use kuberaft_server::config::expand_home_in_paths;
 
-use super::{Cli, CliCommand, CliError, context, etcd, help, hints, ui, variables};
+use super::{Cli, CliCommand, CliError, context, etcd, help, hints, shortcut, ui, variables};
 
 /// Returns the command. Refuses misspelt variables.
 pub(super) fn parse() -> Result<Cli, CliError> {
-    let command = definition(std::env::var_os("HOME").as_ref());
+    let home = std::env::var_os("HOME");
     let environment: Vec<_> = std::env::vars_os().collect();
+    if let Some(command) = shortcut::definition(&std::env::args_os().collect::<Vec<_>>())
+        && variables::are_known(&command, &environment)
+        && let Ok(cli) = parse_by(expand_home_in_paths(command, home.as_ref()))
+    {
+        return Ok(cli);
+    }
+    let command = definition(home.as_ref());
     let spelling = variables::check(&command, &environment);
     let warnings = variables::warnings_for_command(&command, &environment);
-    let command = without_empty_variables(command, &|name| std::env::var_os(name));
-    let matches = match_arguments(command, std::env::args_os().collect(), context::file_path().as_deref())?;
-    let cli = Cli::from_arg_matches(&matches).map_err(CliError::Flags)?;
+    let cli = parse_by(command)?;
     // Only here, so that --help still works.
     spelling?;
     // A node writes its warnings to its log.
@@ -26,6 +31,12 @@ pub(super) fn parse() -> Result<Cli, CliError> {
         }
     }
     Ok(cli)
+}
+
+fn parse_by(command: Command) -> Result<Cli, CliError> {
+    let command = without_empty_variables(command, &|name| std::env::var_os(name));
+    let matches = match_arguments(command, std::env::args_os().collect(), context::file_path().as_deref())?;
+    Cli::from_arg_matches(&matches).map_err(CliError::Flags)
 }
 
 /// Returns all commands and their flags. A `~` in a path expands to `home`.

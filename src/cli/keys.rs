@@ -252,12 +252,19 @@ pub(super) fn get(args: Get) -> Result<(), CliError> {
 
 /// Prints each key and its value on lines of their own, as etcdctl does.
 fn get_prefix(args: Get) -> Result<(), CliError> {
-    let show = |entry: KeyEntry| match args.answer.output {
-        Format::Json => print::json(&entry),
-        Format::Text => {
-            let value = entry.value.unwrap_or_default().0;
-            terminal::print_stored(&[&entry.key.0[..], b"\n", &value, b"\n"].concat())
+    // With one system call for all of them.
+    let show = |entries: Vec<KeyEntry>| {
+        let mut text = Vec::new();
+        for entry in entries {
+            match args.answer.output {
+                Format::Json => entry.write_json(&mut text),
+                Format::Text => {
+                    text.extend([&entry.key.0[..], b"\n", &entry.value.unwrap_or_default().0].concat())
+                }
+            }
+            text.push(b'\n');
         }
+        if args.answer.output == Format::Json { print::bytes(&text) } else { terminal::print_stored(&text) }
     };
     let prefix = args.key.into_vec().into();
     match args.moment.choose(&args.source, &args.client)? {
@@ -266,7 +273,7 @@ fn get_prefix(args: Get) -> Result<(), CliError> {
                 Listing { prefix, revision, consistency: args.consistency.into(), ..Listing::default() };
             listing::for_each(&args.client, keys, show)
         }
-        ChosenState::Stored(view) => entries(&view, &prefix).try_for_each(|entry| show(entry?)),
+        ChosenState::Stored(view) => entries(&view, &prefix).try_for_each(|entry| show(vec![entry?])),
     }
 }
 

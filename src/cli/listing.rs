@@ -67,10 +67,10 @@ pub(super) fn list(args: List) -> Result<(), CliError> {
         limit: args.limit,
     };
     if !args.tree {
-        return for_each(&args.client, listing, |entry| show(&entry, format));
+        return for_each(&args.client, listing, |page| show(&page, format));
     }
-    for_each(&args.client, listing, |entry| {
-        keys.push(entry.key.0);
+    for_each(&args.client, listing, |page| {
+        keys.extend(page.into_iter().map(|entry| entry.key.0));
         Ok(())
     })?;
     print::text(&tree::draw(&keys))
@@ -80,28 +80,34 @@ pub(super) fn list(args: List) -> Result<(), CliError> {
 pub(super) fn for_each(
     client: &ClientFlags,
     mut listing: Listing,
-    mut visit: impl FnMut(KeyEntry) -> Result<(), CliError>,
+    mut visit: impl FnMut(Vec<KeyEntry>) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     block_on(async {
         let mut cluster = client.cluster()?;
-        let mut cursor = None;
+        let (mut cursor, mut left) = (None, listing.limit);
         loop {
             let page = cluster.list(&listing, cursor.as_deref()).await;
             let page = page.map_err(|error| client.explain(&error))?;
-            let left = listing.limit.map(|limit| limit.saturating_sub(page.keys.len() as u64));
-            page.keys.into_iter().try_for_each(&mut visit)?;
+            left = left.map(|left| left.saturating_sub(page.keys.len() as u64));
+            listing.limit = left.or(Some(page.next_limit()));
+            visit(page.keys)?;
             cursor = page.cursor;
             if cursor.is_none() || left == Some(0) {
                 return Ok(());
             }
-            listing.limit = left;
         }
     })
 }
 
-fn show(entry: &KeyEntry, format: Format) -> Result<(), CliError> {
-    match format {
-        Format::Json => print::json(entry),
-        Format::Text => print::text(&format!("{}\n", shown(&entry.key.0))),
+/// Prints a page with one system call.
+fn show(page: &[KeyEntry], format: Format) -> Result<(), CliError> {
+    let mut lines = Vec::new();
+    for entry in page {
+        match format {
+            Format::Json => entry.write_json(&mut lines),
+            Format::Text => lines.extend_from_slice(shown(&entry.key.0).as_bytes()),
+        }
+        lines.push(b'\n');
     }
+    print::bytes(&lines)
 }

@@ -64,6 +64,7 @@ mod rotate;
 mod runner;
 mod scenario;
 mod serve;
+mod shortcut;
 mod signals;
 mod sim;
 mod snapshot;
@@ -96,6 +97,12 @@ struct Cli {
     #[command(subcommand)]
     command: CliCommand,
 
+    #[command(flatten)]
+    global: GlobalFlags,
+}
+
+#[derive(Debug, clap::Args)]
+struct GlobalFlags {
     /// Exit with 6 if something is not found, 7 if a condition fails, and 8 if the cluster is unavailable
     #[arg(long, global = true, env = "KUBERAFT_DETAILED_EXIT_CODES", hide_env_values = true)]
     #[arg(hide_short_help = true, display_order = 900, value_parser = clap::builder::BoolishValueParser::new())]
@@ -335,7 +342,7 @@ pub fn main(own_arena: Option<fn()>) -> ExitCode {
     }
     kuberaft_server::lifecycle::hold_early_signals();
     let cli = arguments::parse();
-    let is_detailed = cli.as_ref().is_ok_and(|cli| cli.detailed_exit_codes);
+    let is_detailed = cli.as_ref().is_ok_and(|cli| cli.global.detailed_exit_codes);
     match cli.and_then(|cli| dispatch(cli.command, own_arena)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(CliError::Flags(error)) => report_usage(&error),

@@ -114,6 +114,14 @@ pub(super) fn check(cli: &Command, environment: &Environment) -> Result<(), CliE
     refuse_misspelt(environment, PREFIX, &[of_settings(), of_commands(cli)].concat())
 }
 
+/// Returns whether nothing can be said against the environment, because `cli` or a node reads each variable that looks like a setting.
+pub(super) fn are_known(cli: &Command, environment: &Environment) -> bool {
+    let known = std::cell::LazyCell::new(|| [of_settings(), of_commands(cli)].concat());
+    names_in(environment)
+        .filter(|name| has_prefix_like(name, PREFIX))
+        .all(|name| known.iter().any(|known| known == name))
+}
+
 /// Refuses to run a node whose operator believes that a variable has closed it.
 pub(super) fn refuse_root_password(environment: &Environment) -> Result<(), CliError> {
     // With that, Bitnami's image runs only with authentication.

@@ -127,7 +127,7 @@ impl ActionJson {
                 Self::Expire { leases: leases.iter().map(|(lease, _)| *lease).collect() }
             }
             Action::Renew(leases) => Self::Renew { leases: leases.clone() },
-            Action::NoteRemaining(leases) => {
+            Action::NoteRemaining { times: leases, .. } => {
                 Self::NoteRemaining { leases: leases.iter().map(|(lease, ..)| *lease).collect() }
             }
         }

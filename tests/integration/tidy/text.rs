@@ -153,6 +153,7 @@ const RULES: &[Rule] = &[
             "/client/src/resolver.rs",
             // Constant tables, which the TLS library wants for the life of the process.
             "/tls/signatures.rs",
+            "/connection/authority.rs",
             "/storage/files.rs",
             "/sync_file_range.rs",
         ],

@@ -51,6 +51,12 @@ impl Listing {
     }
 }
 
+/// An async function is compiled by the crate that awaits it, which may not be optimized. This one is compiled here.
+#[inline(never)]
+fn parse_page(response: &hyper::Response<Bytes>) -> Result<KeyPage, ClientError> {
+    parse_json(response)
+}
+
 impl ClusterClient {
     /// Reads a key as it was at `revision`; `None` if it did not exist then.
     ///
@@ -136,7 +142,7 @@ impl Link {
                 Bytes::new(),
             )
         };
-        parse_json(&self.run(RequestKind::Read, &get).await?)
+        parse_page(&self.run(RequestKind::Read, &get).await?)
     }
 
     pub(crate) async fn txn(

@@ -33,7 +33,7 @@ impl Link {
     ) -> Result<(T, Revision), ClientError> {
         /// A listing that takes longer than the history is kept would never end.
         const RESTARTS_MAX: u32 = 3;
-        let listing = Listing { prefix: prefix.clone(), revision, ..Listing::default() };
+        let mut listing = Listing { prefix: prefix.clone(), revision, ..Listing::default() };
         let (mut folded, mut cursor, mut restarts) = (T::default(), None::<String>, 0);
         loop {
             let page = match self.list(&listing, cursor.as_deref()).await {
@@ -43,6 +43,7 @@ impl Link {
                 }
                 page => page?,
             };
+            listing.limit = Some(page.next_limit());
             for entry in page.keys {
                 add(&mut folded, entry);
             }

@@ -75,11 +75,13 @@ impl RangeRequest {
     async fn run(self) -> Result<Snapshot, ClientError> {
         let part = &self.part;
         let (mut entries, mut cursor) = (Vec::new(), None::<String>);
+        let mut page_keys = None;
         loop {
             // The API has no limit of 0, and the revision is still wanted.
-            let limit = part.limit.map(|limit| (limit - entries.len()).max(1) as u64);
+            let limit = part.limit.map(|limit| (limit - entries.len()).max(1) as u64).or(page_keys);
             let listing = Listing { limit, ..self.listing.clone() };
             let page = self.link.list_with(&listing, cursor.as_deref(), &part.parameters()).await?;
+            page_keys = Some(page.next_limit());
             entries.extend(page.keys.into_iter().map(Entry::from));
             entries.truncate(part.limit.unwrap_or(usize::MAX));
             cursor = page.cursor;

@@ -143,7 +143,20 @@ impl Chunk {
     }
 }
 
-impl Keyed for Arc<Chunk> {
+/// A chunk in the tree. It repeats the chunk's first revision, so that a search touches only the chunk that it finds.
+#[derive(Clone, Debug)]
+struct FullChunk {
+    first: RowRevision,
+    chunk: Arc<Chunk>,
+}
+
+impl From<Arc<Chunk>> for FullChunk {
+    fn from(chunk: Arc<Chunk>) -> Self {
+        Self { first: chunk.first, chunk }
+    }
+}
+
+impl Keyed for FullChunk {
     type Key = RowRevision;
     type OwnedKey = RowRevision;
     type Sum = RowSum;
@@ -157,14 +170,14 @@ impl Keyed for Arc<Chunk> {
     }
 
     fn sum(&self) -> RowSum {
-        self.sum
+        self.chunk.sum
     }
 }
 
 /// All changes from the compact revision on, and earlier ones whose memory is not free yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
-    full: Tree<Arc<Chunk>>,
+    full: Tree<FullChunk>,
     /// Where the next change goes.
     last: Arc<Chunk>,
     /// All changes since this replica loaded its state. Only differences are equal on all replicas.
@@ -206,7 +219,7 @@ impl History {
             self.landmarks.insert((place, change.row.clone()));
         }
         if self.last.changes.len() == CHANGES_MAX {
-            self.full.insert(mem::take(&mut self.last));
+            self.full.insert(mem::take(&mut self.last).into());
         }
         let last = Arc::make_mut(&mut self.last);
         if last.changes.is_empty() {
@@ -256,7 +269,7 @@ impl History {
         if self.last.first <= revision {
             return &self.last;
         }
-        self.full.last_through(&revision).or_else(|| self.full.first()).unwrap_or(&self.last)
+        self.full.last_through(&revision).or_else(|| self.full.first()).map_or(&self.last, |full| &full.chunk)
     }
 
     /// Forgets all changes before `revision`, at once; [`History::sweep`] frees their memory. Returns what they held.
@@ -311,7 +324,7 @@ impl History {
         let firsts = self.full.iter_from(&self.chunk_of(first_of(revision)).first).map(|chunk| chunk.first);
         let firsts: Vec<RowRevision> = firsts.take_while(|first| first.main <= revision).collect();
         for first in &firsts {
-            self.full.update(first, &mut release);
+            self.full.update(first, |full| release(&mut full.chunk));
         }
         if self.last.first.main <= revision {
             release(&mut self.last);
@@ -324,7 +337,9 @@ impl History {
         let mut chunks = self.full.iter().take(2);
         let first = chunks.next()?.first;
         // The chunk that follows begins at or below the compact revision.
-        rules.may_drop_before(chunks.next().unwrap_or(&self.last).first, self.compacted).then_some(first)
+        rules
+            .may_drop_before(chunks.next().map_or(self.last.first, |full| full.first), self.compacted)
+            .then_some(first)
     }
 
     /// Whether the memory of all forgotten changes is free.
@@ -334,7 +349,7 @@ impl History {
 
     /// How many changes of the first chunk are forgotten.
     fn forgotten_in_front(&self) -> usize {
-        let chunk = self.full.first().unwrap_or(&self.last);
+        let chunk = self.full.first().map_or(&self.last, |full| &full.chunk);
         if chunk.first.main >= self.compacted {
             return 0;
         }
@@ -344,7 +359,7 @@ impl History {
     /// Frees the memory of some forgotten changes, and calls `forget` with the deletions among them. False if there are no
     /// more.
     pub(super) fn sweep(&mut self, rules: StoreRules, forget: impl FnMut(&Row)) -> bool {
-        let whole = self.forgotten_chunk(rules).and_then(|first| self.full.remove(&first));
+        let whole = self.forgotten_chunk(rules).and_then(|first| Some(self.full.remove(&first)?.chunk));
         let Some(chunk) = whole.or_else(|| self.split_front().map(Arc::new)) else { return false };
         self.forgotten -= chunk.sum;
         for place in chunk.changes.iter().filter_map(|change| landmark_of(&change.row)) {
@@ -362,10 +377,10 @@ impl History {
         let Some(first) = self.full.first().map(|chunk| chunk.first) else {
             return Some(Arc::make_mut(&mut self.last).take_front(count));
         };
-        let mut chunk = self.full.remove(&first)?;
+        let mut chunk = self.full.remove(&first)?.chunk;
         let front = Arc::make_mut(&mut chunk).take_front(count);
         if !chunk.changes.is_empty() {
-            self.full.insert(chunk);
+            self.full.insert(chunk.into());
         }
         Some(front)
     }
@@ -412,7 +427,8 @@ impl History {
 
     /// The remembered changes before one, the latest first.
     pub(super) fn iter_before(&self, end: RowRevision) -> impl Iterator<Item = &RowChange> {
-        let chunks = std::iter::once(&self.last).chain(self.full.iter_before(Some(&end), |_| true));
+        let chunks = std::iter::once(&self.last)
+            .chain(self.full.iter_before(Some(&end), |_| true).map(|full| &full.chunk));
         let changes =
             chunks.filter(move |chunk| chunk.first < end).flat_map(|chunk| chunk.changes.iter().rev());
         changes
@@ -423,7 +439,8 @@ impl History {
     /// The remembered changes from one on.
     pub(super) fn iter_from(&self, revision: RowRevision) -> impl Iterator<Item = &RowChange> {
         let revision = revision.max(first_of(self.compacted));
-        let chunks = self.full.iter_from(&self.chunk_of(revision).first).chain([&self.last]);
+        let chunks =
+            self.full.iter_from(&self.chunk_of(revision).first).map(|full| &full.chunk).chain([&self.last]);
         let changes = chunks.flat_map(|chunk| &chunk.changes);
         changes.skip_while(move |change| change.row.revision() < revision)
     }
@@ -433,7 +450,7 @@ impl History {
 impl History {
     /// How many changes take memory.
     pub(super) fn kept(&self) -> usize {
-        self.full.iter().map(|chunk| chunk.changes.len()).sum::<usize>() + self.last.changes.len()
+        self.full.iter().map(|full| full.chunk.changes.len()).sum::<usize>() + self.last.changes.len()
     }
 }
 

@@ -17,6 +17,12 @@ impl Leading<'_> {
         {
             let term = self.node.hard_state.term;
             out.push(Effect::Send { to: from, signal: Signal::ReadIndexAt { id, term, index } });
+            // The leader's own reads need not wait for the round in flight: one that leaves with this response costs no frame of its
+            // own, and its echo shares one with the follower's next question.
+            if self.node.reads.take_ride() {
+                self.start_read_round(now);
+                self.start_round_with(now, Some(vec![from]), out);
+            }
         } else {
             self.node.reads.add_remote(from, id);
             self.move_reads(now, out);
@@ -35,12 +41,16 @@ impl Leading<'_> {
         // 6.4). One round serves all reads that wait. Those that come meanwhile need a later one, with its own index.
         self.serve_by_lease(now, out);
         if self.node.reads.wants_round(now, self.leader.has_near_quorum) {
-            let round =
-                self.node.settings.rules.round_to_await(self.leader.round, self.node.reads.confirming());
-            self.node.reads.start_round(now, round, commit);
+            self.start_read_round(now);
             self.ask_quickest_majority(now, out);
             self.confirm_reads(now, out);
         }
+    }
+
+    /// Lets the reads that wait await the next round.
+    fn start_read_round(&mut self, now: Instant) {
+        let round = self.node.settings.rules.round_to_await(self.leader.round, self.node.reads.confirming());
+        self.node.reads.start_round(now, round, self.node.log.commit());
     }
 
     /// Starts a round that goes only to the voters that are needed for a majority, which saves the others' CPU time. If one

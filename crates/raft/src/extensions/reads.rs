@@ -94,6 +94,11 @@ impl Reads {
         is_wanted && self.held_until.is_none()
     }
 
+    /// Ends the hold of the reads that wait at a leader, if there is one.
+    pub(crate) fn take_ride(&mut self) -> bool {
+        self.held_until.take().is_some() && !self.waiting.is_empty()
+    }
+
     /// Returns whether a hold has just ended.
     pub(crate) fn end_hold(&mut self, now: Instant) -> bool {
         self.held_until.take_if(|end| *end <= now).is_some()

@@ -28,6 +28,25 @@ pub struct KeyEntry {
     pub lease: Option<LeaseId>,
 }
 
+impl KeyEntry {
+    /// Appends it as JSON. It is not generic, so that it is compiled with this crate's optimization and not the caller's.
+    #[doc(hidden)]
+    #[inline(never)]
+    pub fn write_json(&self, out: &mut Vec<u8>) {
+        serde_json::to_writer(out, self).expect("it has only string keys");
+    }
+}
+
+impl KeyPage {
+    /// Returns how many keys to ask for next. Each page costs a round trip to a majority, so pages grow. But a member reads as many
+    /// keys as it is asked for, even if large values then end the page, so they only double.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_limit(&self) -> u64 {
+        (2 * self.keys.len() as u64).clamp(1_000, 10_000)
+    }
+}
+
 /// The body of `GET /v1/kv`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyPage {

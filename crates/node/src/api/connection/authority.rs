@@ -6,6 +6,7 @@
 //! The replacement has the same length, so both ends' HPACK tables (RFC 7541) evict the same entries, and need not be tracked here.
 //! A client has one target, so a connection whose first request is in order is not looked at again.
 
+use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::pin::Pin;
@@ -30,6 +31,11 @@ const VALUE_BYTES_MAX: usize = 1 << 10;
 /// A name without a dot would pass the check of hosts, and no domain ends in this.
 const REPLACEMENT_END: &[u8] = b".-";
 
+thread_local! {
+    /// Building its table took a twentieth of the CPU time of a new connection.
+    static HUFFMAN: RefCell<HuffmanDecoder> = RefCell::new(HuffmanDecoder::new());
+}
+
 /// A connection in which each unacceptable authority is replaced by a name that is not an allowed host.
 pub(super) struct ValidAuthorities<S> {
     stream: S,
@@ -49,7 +55,6 @@ struct Rewriter {
     output: Vec<u8>,
     has_replaced: bool,
     is_done: bool,
-    huffman: Option<HuffmanDecoder>,
 }
 
 impl<S> ValidAuthorities<S> {
@@ -111,7 +116,7 @@ impl Rewriter {
         let value = authority_in(&self.held)?;
         let text = self.held.get(value.text.clone()).filter(|text| text.len() <= VALUE_BYTES_MAX)?;
         let text = if value.is_huffman {
-            self.huffman.get_or_insert_with(HuffmanDecoder::new).decode(text).ok()?
+            HUFFMAN.with_borrow_mut(|huffman| huffman.decode(text)).ok()?
         } else {
             text.to_vec()
         };

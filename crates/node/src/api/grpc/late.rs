@@ -22,6 +22,8 @@ pub(super) const PIECE_BYTES: usize = 64 << 10;
 /// Stubs are loaded this many bytes at a time. A response is charged for a window until it ends, and the memory for responses
 /// of a member with 1 GiB must serve a hundred large lists at once.
 const WINDOW_BYTES: usize = 128 << 10;
+/// Rows that are brought into the processor's cache together.
+const WARMED_ROWS: usize = 32;
 /// A longer value is a piece of its own, without a copy.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 // Numbers of fields: of `KeyValue`, of `Event`, and of `WatchResponse`.
@@ -132,9 +134,12 @@ impl LateMessage {
     /// Adds a `KeyValue` for each row.
     pub(super) fn with_rows(mut self, field: u32, rows: Vec<Row>, keys_only: bool) -> Self {
         if !rows.is_empty() {
-            for row in &rows {
-                self.bytes += KeyFields::of(row, keys_only).field_bytes(field);
-                self.kept = self.kept.and(KeptRows::of(row));
+            for batch in rows.chunks(WARMED_ROWS) {
+                warm(batch);
+                for row in batch {
+                    self.bytes += KeyFields::of(row, keys_only).field_bytes(field);
+                    self.kept = self.kept.and(KeptRows::of(row));
+                }
             }
             self.references += rows.capacity();
             self.add_list(RowList::Keys { field, rows: rows.into_iter(), keys_only });
@@ -264,6 +269,9 @@ impl LateMessage {
             }
             let written = match list {
                 RowList::Keys { field, rows, keys_only } => {
+                    if rows.len().is_multiple_of(WARMED_ROWS) {
+                        warm(&rows.as_slice()[..rows.len().min(WARMED_ROWS)]);
+                    }
                     rows.next().map(|row| out.row(*field, &row, *keys_only))
                 }
                 RowList::Names { field, rows } => rows.next().map(|row| {
@@ -303,6 +311,12 @@ impl Iterator for LateMessage {
         self.bytes -= piece.len();
         Some(piece)
     }
+}
+
+/// Reads a little of each row. Most of a list's time is spent waiting for memory, and in a loop this short the processor waits for many
+/// rows at once.
+fn warm(rows: &[Row]) {
+    std::hint::black_box(rows.iter().map(Row::mod_revision).max());
 }
 
 struct PieceWriter<'a> {
