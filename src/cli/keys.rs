@@ -259,7 +259,7 @@ fn get_prefix(args: Get) -> Result<(), CliError> {
             match args.answer.output {
                 Format::Json => entry.write_json(&mut text),
                 Format::Text => {
-                    text.extend([&entry.key.0[..], b"\n", &entry.value.unwrap_or_default().0].concat())
+                    text.extend([&entry.key.0[..], b"\n", &entry.value.unwrap_or_default().0].concat());
                 }
             }
             text.push(b'\n');

@@ -150,7 +150,7 @@ pub use self::paper::log::RecoveredState;
 pub use self::paper::step::Raft;
 pub use self::product::divergence::STATE_DIGESTS_MAX;
 #[doc(hidden)]
-pub use self::product::renewals::{LeaseAnswer, LeaseCall, LeaseQuestion, LeaseVersion, RenewalAge};
+pub use self::product::renewals::{LeaseAnswer, LeaseCall, LeaseQuestion, LeaseTime, LeaseVersion};
 pub use self::rules::Rules;
 
 /// Identifiers, terms, indexes and times.

@@ -681,8 +681,9 @@ pub struct LeaseAnswer {
     pub index: u64,
     #[prost(message, repeated, tag = "4")]
     pub closed: ::prost::alloc::vec::Vec<LeaseVersion>,
+    /// How long ago the wanted leases were last renewed in memory.
     #[prost(message, repeated, tag = "5")]
-    pub ages: ::prost::alloc::vec::Vec<RenewalAge>,
+    pub ages: ::prost::alloc::vec::Vec<LeaseTime>,
     /// Where the next page begins.
     #[prost(fixed64, optional, tag = "6")]
     pub next_from: ::core::option::Option<u64>,
@@ -692,15 +693,18 @@ pub struct LeaseAnswer {
     /// The sender has led the term before.
     #[prost(bool, tag = "8")]
     pub is_complete: bool,
+    /// From the leader: how long the wanted leases would live without renewals in memory.
+    #[prost(message, repeated, tag = "9")]
+    pub counted: ::prost::alloc::vec::Vec<LeaseTime>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RenewalAge {
+pub struct LeaseTime {
     #[prost(fixed64, tag = "1")]
     pub id: u64,
     #[prost(uint64, tag = "2")]
     pub set_by: u64,
     #[prost(uint64, tag = "3")]
-    pub age_ms: u64,
+    pub time_ms: u64,
 }
 /// The state after one entry, as its sender describes it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -14,7 +14,7 @@ fn remaining_seconds(cluster: &Cluster, at: usize, lease: &str) -> u64 {
 
 #[test]
 fn a_renewal_writes_no_entry_and_every_member_and_the_next_leader_know_of_it() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::start(3);
     cluster.insist(&["lease", "grant", &TTL_SECONDS.to_string()], &[]);
     let listed: Value = serde_json::from_str(&cluster.nodes[0].fetch("/v1/leases").1).unwrap();
     let lease = listed["leases"][0]["lease"].as_str().unwrap();

@@ -7,13 +7,13 @@
 //!
 //! The clock runs only while clients could renew: a leader is known, and the log accepts and commits entries.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kuberaft_raft::LeaseVersion;
 use kuberaft_types::{Instant, LeaseId, LogIndex, NodeId, Term};
 
-use super::renewals::CountTime;
+use super::renewals::{CountTime, Countdown};
 use super::{Action, LeaseRecord, RENEWAL_LEVEL, RenewalTable, Renewals, View};
 
 /// Most leases that one count looks at. Clients' requests wait for it.
@@ -29,8 +29,6 @@ const NOTE_INTERVAL_MAX: Duration = Duration::from_hours(1);
 /// The state does not list the leases that were revoked, so their countdowns are searched for. That begins when there is one for
 /// so many leases, which is also the number of lookups that each one costs.
 const LEASES_PER_REVOKED: u64 = 8;
-/// Most countdowns that one count searches.
-const SEARCHED_MAX: usize = 2_048;
 /// The end of a lease is proposed again after this time, if the lease is still there.
 const RETRY: Duration = Duration::from_secs(1);
 /// In this time, clients find a new leader.
@@ -87,29 +85,18 @@ pub struct LeaseTimer {
     had_no_leases: bool,
     /// What entries up to this one did to leases is known.
     seen: LogIndex,
-    countdowns: BTreeMap<LeaseId, Countdown>,
     /// When to look at which lease. A renewal leaves it as it is, which makes the look too early.
     queue: BTreeSet<(Instant, LeaseId)>,
     /// Where the search for revoked leases continues, while one is under way.
     search_from: Option<LeaseId>,
+    /// It has the countdowns too, because the leader's core tells them to followers.
     renewals: Renewals,
     /// The renewals that begin at the next count.
     taken: Option<CountTime>,
-    /// As `search_from`, in `renewals`.
-    renewals_from: Option<LeaseId>,
+    /// When `clock` allows a change of leaders to pause it again.
+    next_grace: Instant,
     /// Whether the latest count was a leader's, which knew of all renewals. Only that one looks at the queue.
     decides: bool,
-}
-
-#[derive(Debug)]
-struct Countdown {
-    /// The entry that last changed the lease.
-    set_by: LogIndex,
-    ends_at: Instant,
-    /// Where the lease is in the queue.
-    queued_at: Instant,
-    /// The remaining seconds that this node has proposed to note since `set_by`.
-    proposed_seconds: Option<u64>,
 }
 
 /// What a leader has to propose.
@@ -149,6 +136,9 @@ impl LeaseTimer {
         if state.access().follow().is_passive() {
             // Renewals go to the source, or clients are moving. All countdowns begin again afterwards.
             self.renewals.lock().set_clock(self.clock, self.taken.take());
+            for (_, id) in &self.queue {
+                self.renewals.lock().set_countdown(*id, None);
+            }
             *self = Self { counted_to: now, clock: self.clock, ..Self::new(self.renewals.clone()) };
             return Vec::new();
         }
@@ -165,7 +155,6 @@ impl LeaseTimer {
         }
         self.learn(state);
         self.forget_revoked(state);
-        self.forget_renewals(state);
         let mut due = DueLeases::default();
         for _ in 0..LOOKS_MAX {
             if due.has_room()
@@ -183,7 +172,7 @@ impl LeaseTimer {
     /// Whether the last count has left leases whose time has come, or revoked ones that are not forgotten yet.
     #[must_use]
     pub fn is_behind(&self) -> bool {
-        self.has_due_lease() || self.search_from.is_some() || self.renewals_from.is_some()
+        self.has_due_lease() || self.search_from.is_some()
     }
 
     fn has_due_lease(&self) -> bool {
@@ -196,17 +185,20 @@ impl LeaseTimer {
     pub fn remaining(&self, id: LeaseId, state: &View) -> Option<Duration> {
         let lease = state.lease(id)?.record();
         // Of a later change it will only learn when it counts: the time of the lease must not begin before that.
-        let known = self.countdowns.get(&id).filter(|known| known.set_by == lease.index);
-        let counted = known
-            .map_or(Duration::from_secs(lease.remaining_seconds), |known| known.ends_at.since(self.clock));
-        Some(TimeLeft::of(lease, counted, &self.renewals.lock()).assumed)
+        let table = self.renewals.lock();
+        let known = table.countdown(id).filter(|known| known.set_by == lease.index);
+        let ends_at = known.map(|known| if self.decides { known.ends_at } else { known.shown_end });
+        let counted = ends_at.map_or(Duration::from_secs(lease.remaining_seconds), |at| at.since(self.clock));
+        Some(TimeLeft::of(lease, counted, &table).assumed)
     }
 
     fn move_clock(&mut self, now: Instant, leader: KnownLeader) {
         match leader {
             KnownLeader::Nobody => self.counted_to = now.after(NEW_LEADER_GRACE),
             KnownLeader::Other(term) | KnownLeader::This(term) => {
-                if std::mem::replace(&mut self.term, term) != term {
+                // Quick transfers keep no client from renewing, and a series of them must not stop the clock.
+                if std::mem::replace(&mut self.term, term) != term && self.clock >= self.next_grace {
+                    self.next_grace = self.clock.after(NEW_LEADER_GRACE);
                     self.counted_to = now.after(NEW_LEADER_GRACE);
                 }
                 self.clock = self.clock.after(now.since(self.counted_to));
@@ -220,10 +212,12 @@ impl LeaseTimer {
         for lease in state.leases_changed_after(self.seen) {
             let LeaseRecord { index, id, remaining_seconds, .. } = *lease.record();
             self.seen = index;
-            let known = self.countdowns.get(&id);
+            // Locked for each lease, because there may be a million.
+            let mut table = self.renewals.lock();
+            let known = table.countdown(id);
             // Between two counts, another leader may have applied a renewal and then a note. This node's own count is only
             // certain if the note is the one that it proposed.
-            let own = known.filter(|known| known.proposed_seconds == Some(remaining_seconds));
+            let own = known.filter(|known| known.proposed_seconds == remaining_seconds);
             let ends_at = state.rules().ends_at(lease.record(), self.clock, own.map(|own| own.ends_at));
             let queued_at = match known {
                 Some(known) if known.queued_at <= ends_at => known.queued_at,
@@ -240,44 +234,35 @@ impl LeaseTimer {
                     at
                 }
             };
-            self.countdowns
-                .insert(id, Countdown { set_by: index, ends_at, queued_at, proposed_seconds: None });
+            let countdown =
+                Countdown { set_by: index, ends_at, shown_end: ends_at, queued_at, proposed_seconds: 0 };
+            table.set_countdown(id, Some(countdown));
         }
     }
 
     /// Takes a step of the search for revoked leases, which would otherwise stay until their next look.
     fn forget_revoked(&mut self, state: &View) {
-        let revoked = (self.countdowns.len() as u64).saturating_sub(state.lease_count());
+        let revoked = (self.renewals.lock().len() as u64).saturating_sub(state.lease_count());
         let is_due = revoked * LEASES_PER_REVOKED > state.lease_count();
         let Some(from) = self.search_from.or(is_due.then_some(LeaseId(0))) else { return };
-        let mut rest = self.countdowns.range(from..).map(|(id, countdown)| (countdown.queued_at, *id));
-        let found: Vec<_> =
-            rest.by_ref().take(SEARCHED_MAX).filter(|(_, id)| state.lease(*id).is_none()).collect();
-        self.search_from = rest.next().map(|(_, id)| id);
-        for (queued_at, id) in found {
-            self.countdowns.remove(&id);
-            self.queue.remove(&(queued_at, id));
+        let (missing, next_from) = self.renewals.missing_from(from, state);
+        self.search_from = next_from;
+        for id in missing {
+            if let Some(countdown) = self.renewals.lock().forget(id, self.progress.applied_index) {
+                self.queue.remove(&(countdown.queued_at, id));
+            }
         }
-    }
-
-    /// The same for the renewals in memory.
-    fn forget_renewals(&mut self, state: &View) {
-        let ended = (self.renewals.lock().len() as u64).saturating_sub(state.lease_count());
-        let is_due = ended * LEASES_PER_REVOKED > state.lease_count();
-        let from = self.renewals_from.or(is_due.then_some(LeaseId(0)));
-        self.renewals_from =
-            from.and_then(|from| self.renewals.forget_ended(from, state, self.progress.applied_index));
     }
 
     /// Looks at a lease whose time in the queue has come.
     fn look_at(&mut self, id: LeaseId, state: &View, due: &mut DueLeases) {
-        let Some(countdown) = self.countdowns.get_mut(&id) else { return };
-        let Some(lease) = state.lease(id) else {
-            self.countdowns.remove(&id);
-            return;
-        };
         // Locked until the lease is closed, so that no renewal comes between.
         let mut renewals = self.renewals.lock();
+        let Some(mut countdown) = renewals.countdown(id) else { return };
+        let Some(lease) = state.lease(id) else {
+            renewals.forget(id, self.progress.applied_index);
+            return;
+        };
         let left = TimeLeft::of(lease.record(), countdown.ends_at.since(self.clock), &renewals);
         let remaining_seconds = lease.record().remaining_seconds;
         let noted_at_left =
@@ -298,7 +283,7 @@ impl LeaseTimer {
             RETRY
         } else {
             due.idle.push((id, countdown.set_by, seconds));
-            countdown.proposed_seconds = Some(seconds);
+            countdown.proposed_seconds = seconds;
             countdown.ends_at = self.clock.after(left.assumed);
             left.assumed.min(NOTE_INTERVAL_MAX)
         };
@@ -307,6 +292,7 @@ impl LeaseTimer {
         }
         countdown.queued_at = self.clock.after(wait);
         self.queue.insert((countdown.queued_at, id));
+        renewals.set_countdown(id, Some(countdown));
     }
 }
 
@@ -357,6 +343,7 @@ mod tests {
     use kuberaft_types::LogTime;
 
     use super::*;
+    use crate::kv::renewals::PAGE_LEASES;
     use crate::kv::{Command, Store};
 
     const LEASE: LeaseId = LeaseId(7);
@@ -419,7 +406,7 @@ mod tests {
         assert_eq!(node.lead(1, 142), end(1, 3));
         node.apply(end(1, 3).remove(0));
         assert_eq!(node.lead(1, 143), []);
-        assert!(node.timer.countdowns.is_empty() && node.timer.queue.is_empty());
+        assert!(node.timer.renewals.lock().len() == 0 && node.timer.queue.is_empty());
     }
 
     #[test]
@@ -439,15 +426,15 @@ mod tests {
     #[test]
     fn revoked_leases_are_forgotten_in_bounded_steps() {
         let mut node = Node::new();
-        let ids = (100..100 + 3 * SEARCHED_MAX as u64).map(LeaseId);
+        let ids = (100..100 + 3 * PAGE_LEASES as u64).map(LeaseId);
         ids.clone().for_each(|lease| node.apply(Action::Grant { lease, ttl_seconds: MONTH_SECONDS }));
         ids.for_each(|lease| node.apply(Action::Revoke(lease)));
         let mut held = Vec::new();
         while held.is_empty() || node.timer.is_behind() {
             assert_eq!(node.lead(1, 2), []);
-            held.push(node.timer.countdowns.len());
+            held.push(node.timer.renewals.lock().len());
         }
-        assert_eq!(held, [2 * SEARCHED_MAX + 2, SEARCHED_MAX + 2, 2, 1]);
+        assert_eq!(held, [2 * PAGE_LEASES + 2, PAGE_LEASES + 2, 2, 1]);
         assert_eq!(node.timer.queue.len(), 1);
         assert_eq!(node.lead(1, 101), end(1, 1));
     }
@@ -489,10 +476,32 @@ mod tests {
         let mut node = Node::new();
         assert_eq!(node.count(91, KnownLeader::Other(Term(1))), []);
         assert_eq!(node.count(500, KnownLeader::Nobody), []);
-        assert_eq!(node.lead(2, 600), []);
-        // Ten seconds were left, and clients have one more to find the leader.
+        // Its predecessor has not noted the time. Ten seconds were left, and clients have one more to find the leader.
+        assert_eq!(node.lead(2, 600), note(1, 11));
         assert_eq!(node.lead(2, 610), []);
         assert_eq!(node.lead(2, 611), end(2, 1));
+    }
+
+    #[test]
+    fn a_transfer_in_each_second_does_not_stop_the_countdown() {
+        let mut node = Node::new();
+        let ended = (2..400).find(|second| {
+            node.lead(*second, *second).iter().any(|action| matches!(action, Action::Expire { .. }))
+        });
+        assert!(ended.is_some_and(|second| (100..=302).contains(&second)), "{ended:?}");
+    }
+
+    #[test]
+    fn a_follower_that_has_restarted_shows_its_leaders_time_and_keeps_its_own() {
+        let (mut leader, mut follower) = (Node::new(), Node::new());
+        leader.lead(1, 41);
+        let call = kuberaft_raft::LeaseCall { wanted: vec![LEASE], ..Default::default() };
+        let page = leader.timer.renewals.lock().ages(&call);
+        follower.count(1, KnownLeader::Other(Term(1)));
+        follower.timer.renewals.lock().learn(&page.ages, &page.counted, Duration::MAX);
+        assert_eq!(follower.timer.remaining(LEASE, &follower.store.view()), Some(Duration::from_secs(60)));
+        follower.lead(2, 1);
+        assert_eq!(follower.timer.remaining(LEASE, &follower.store.view()), Some(Duration::from_secs(100)));
     }
 
     #[test]

@@ -24,11 +24,11 @@ const CHANGE_BYTES: u64 = 22;
 /// The time of a revision.
 const TIME_BYTES: u64 = 24;
 /// A place in a tree of keys, whose leaves are about two thirds full.
-const INDEX_BYTES: u64 = 24;
+const INDEX_BYTES: u64 = 25;
 /// The tree's inner nodes have a copy of one key in so many.
 const KEYS_PER_LEAF: u64 = 16;
 /// A lease with its places in two trees, its countdown, its last renewal, and the record that ends it.
-pub(super) const LEASE_BYTES: u64 = 512;
+pub(super) const LEASE_BYTES: u64 = 640;
 pub(super) const USER_BYTES: u64 = 1_024;
 /// For each role that a user holds.
 pub(super) const MEMBERSHIP_BYTES: u64 = 160;

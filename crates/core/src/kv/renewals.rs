@@ -1,4 +1,4 @@
-//! The renewals of leases that a member remembers, and that no entry has.
+//! What a member knows of the times of leases beyond the log: its countdowns, and the renewals that no entry has.
 //!
 //! A lease is *active* while its record has its whole time, and *idle* once a leader has noted less. An active lease is renewed in the
 //! memory of the leader and of a majority. Before the leader proposes to note or to end a lease, it *closes* that version of it, so that
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use kuberaft_raft::{LeaseCall, LeaseVersion, RenewalAge};
+use kuberaft_raft::{LeaseCall, LeaseTime, LeaseVersion};
 use kuberaft_types::{FeatureLevel, Instant, LeaseId, LogIndex};
 
 use super::{LeaseRecord, View};
@@ -19,7 +19,7 @@ use super::{LeaseRecord, View};
 pub const RENEWAL_LEVEL: FeatureLevel = FeatureLevel(12);
 
 /// Leases in one page of ages, or in one step of the search for ended ones. The core's turn may wait for either.
-const PAGE_LEASES: usize = 2_048;
+pub(super) const PAGE_LEASES: usize = 2_048;
 
 /// The timer's clock at one of its counts, which is unknown until then.
 pub(super) type CountTime = Arc<OnceLock<Instant>>;
@@ -37,8 +37,23 @@ impl Moment {
     }
 }
 
+/// When a lease ends by the log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Countdown {
+    /// The entry that last changed the lease.
+    pub(super) set_by: LogIndex,
+    pub(super) ends_at: Instant,
+    /// At a follower, the leader's `ends_at`. Its own is later after a restart, and is what it would go by as the leader.
+    pub(super) shown_end: Instant,
+    /// Where the lease is in the timer's queue.
+    pub(super) queued_at: Instant,
+    /// The remaining seconds that this node has proposed to note since `set_by`, or 0.
+    pub(super) proposed_seconds: u64,
+}
+
 #[derive(Debug, Default)]
 struct KnownLease {
+    countdown: Option<Countdown>,
     /// The latest version that anybody has named.
     set_by: LogIndex,
     renewed: Option<Moment>,
@@ -68,7 +83,9 @@ pub struct RenewalTable {
 #[derive(Debug, Default)]
 pub struct AgePage {
     /// Leases without a renewal in memory have none.
-    pub ages: Vec<RenewalAge>,
+    pub ages: Vec<LeaseTime>,
+    /// The time that each has left by its countdown.
+    pub counted: Vec<LeaseTime>,
     /// `None` after the last page.
     pub next_from: Option<LeaseId>,
 }
@@ -109,20 +126,13 @@ impl Renewals {
         state.active_lease(lease.id).is_some() && !self.lock().is_closed(lease)
     }
 
-    /// Forgets the ended leases in one page, and returns where the next page begins. `state` has all entries up to `applied`.
-    pub(super) fn forget_ended(&self, from: LeaseId, state: &View, applied: LogIndex) -> Option<LeaseId> {
+    /// Lists the leases in one page that `state` does not have, and returns where the next page begins.
+    pub(super) fn missing_from(&self, from: LeaseId, state: &View) -> (Vec<LeaseId>, Option<LeaseId>) {
         let mut page: Vec<LeaseId> =
             self.lock().leases.range(from..).map(|(id, _)| *id).take(PAGE_LEASES + 1).collect();
-        let next_from = page.get(PAGE_LEASES).copied();
+        let next_from = if page.len() > PAGE_LEASES { page.pop() } else { None };
         page.retain(|id| state.lease(*id).is_none());
-        let mut table = self.lock();
-        for id in page {
-            // A member that lags can witness a renewal before it has applied the grant.
-            if table.leases.get(&id).is_some_and(|known| known.set_by <= applied) {
-                table.leases.remove(&id);
-            }
-        }
-        next_from
+        (page, next_from)
     }
 }
 
@@ -135,6 +145,25 @@ impl RenewalTable {
         let known = self.leases.entry(lease.id).or_default();
         known.set_by = known.set_by.max(lease.set_by);
         known
+    }
+
+    pub(super) fn countdown(&self, id: LeaseId) -> Option<Countdown> {
+        self.leases.get(&id)?.countdown
+    }
+
+    pub(super) fn set_countdown(&mut self, id: LeaseId, countdown: Option<Countdown>) {
+        self.leases.entry(id).or_default().countdown = countdown;
+    }
+
+    /// Forgets a lease that is missing after the entry `applied`, and returns its countdown.
+    pub(super) fn forget(&mut self, id: LeaseId, applied: LogIndex) -> Option<Countdown> {
+        let known = self.leases.get_mut(&id)?;
+        let countdown = known.countdown.take();
+        // A member that lags can witness a renewal before it has applied the grant.
+        if known.set_by <= applied {
+            self.leases.remove(&id);
+        }
+        countdown
     }
 
     fn is_closed(&self, lease: LeaseVersion) -> bool {
@@ -167,28 +196,38 @@ impl RenewalTable {
     /// Returns the ages that `call` asks for.
     #[must_use]
     pub fn ages(&self, call: &LeaseCall) -> AgePage {
-        let age_of = |(id, known): (&LeaseId, &KnownLease)| {
-            let lease = LeaseVersion { id: *id, set_by: known.set_by };
-            Some(RenewalAge { lease, age: known.renewed.as_ref()?.age(self.clock) })
-        };
         let named = call.wanted.iter().filter_map(|id| self.leases.get_key_value(id));
         let mut all = call.all_from.into_iter().flat_map(|from| self.leases.range(from..));
-        let ages = named.chain(all.by_ref().take(PAGE_LEASES)).filter_map(age_of).collect();
-        AgePage { ages, next_from: all.next().map(|(id, _)| *id) }
+        let mut page = AgePage::default();
+        for (&id, known) in named.chain(all.by_ref().take(PAGE_LEASES)) {
+            let time_of = |set_by, time| LeaseTime { lease: LeaseVersion { id, set_by }, time };
+            page.ages
+                .extend(known.renewed.as_ref().map(|renewed| time_of(known.set_by, renewed.age(self.clock))));
+            page.counted.extend(
+                known.countdown.map(|counted| time_of(counted.set_by, counted.ends_at.since(self.clock))),
+            );
+        }
+        AgePage { next_from: all.next().map(|(id, _)| *id), ..page }
     }
 
     /// Takes a voter's ages at a new leader. Each lease gets the later of the two renewals.
-    pub fn take_over(&mut self, ages: &[RenewalAge]) {
-        for RenewalAge { lease, age } in ages {
+    pub fn take_over(&mut self, ages: &[LeaseTime]) {
+        for LeaseTime { lease, time: age } in ages {
             let renewed = self.moment(self.age(lease.id).map_or(*age, |own| own.min(*age)));
             self.entry(*lease).renewed = Some(renewed);
         }
     }
 
-    /// Takes the leader's ages at a follower, to show them. Unlike [`Self::take_over`], it leaves a later renewal as it is, or
+    /// Takes the leader's times at a follower, to show them. Unlike [`Self::take_over`], it leaves a later renewal as it is, or
     /// frequent questions would stop its countdown.
-    pub fn learn(&mut self, ages: &[RenewalAge], horizon: Duration) {
-        for RenewalAge { lease, age } in ages {
+    pub fn learn(&mut self, ages: &[LeaseTime], counted: &[LeaseTime], horizon: Duration) {
+        for LeaseTime { lease, time } in counted {
+            let own = self.leases.get_mut(&lease.id).and_then(|known| known.countdown.as_mut());
+            if let Some(own) = own.filter(|own| own.set_by == lease.set_by) {
+                own.shown_end = self.clock.after(*time);
+            }
+        }
+        for LeaseTime { lease, time: age } in ages {
             if self.age(lease.id).is_none_or(|own| *age < own) {
                 self.entry(*lease).renewed = Some(self.moment(*age));
             }
@@ -278,7 +317,7 @@ mod tests {
         assert!(
             found
                 .into_iter()
-                .eq(leases.into_iter().map(|lease| RenewalAge { lease, age: Duration::from_secs(2) }))
+                .eq(leases.into_iter().map(|lease| LeaseTime { lease, time: Duration::from_secs(2) }))
         );
     }
 
@@ -287,7 +326,8 @@ mod tests {
         let (renewals, state) = (Renewals::default(), crate::kv::Store::default());
         renewals.lock().witness(&[version(1)]);
         for (applied, left) in [(9, 1), (10, 0)] {
-            assert_eq!(renewals.forget_ended(LeaseId::NONE, &state, LogIndex(applied)), None);
+            assert_eq!(renewals.missing_from(LeaseId::NONE, &state), (vec![LeaseId(1)], None));
+            renewals.lock().forget(LeaseId(1), LogIndex(applied));
             assert_eq!(renewals.lock().len(), left);
         }
     }

@@ -217,7 +217,7 @@ const TABLE: &[LimitRow; Resource::ALL.len()] = &[
     LimitRow {
         name: "renewals",
         noun: "queued lease renewals",
-        counts: "Renewals that are not committed yet",
+        counts: "Renewals that are not confirmed yet",
         bound: Bound::Count(16_384),
         reserves: BRIEF,
         least: 1,

@@ -32,6 +32,8 @@ pub(crate) struct LeaseList {
     /// Other users' leases without keys are left out for this one.
     reader: Option<Principal>,
     timer: Arc<Mutex<LeaseTimer>>,
+    /// Behind a fence, no lease has time left.
+    is_fenced: bool,
 }
 
 impl LeaseList {
@@ -53,7 +55,8 @@ impl LeaseList {
         // Locked for each lease, because a long list must not hold up the countdown.
         let timer = self.timer.lock();
         let counts = self.view.access().follow().following().is_none();
-        counts.then(|| timer.remaining(lease.record().id, &self.view).unwrap_or_default().as_secs())
+        let remaining = timer.remaining(lease.record().id, &self.view).filter(|_| !self.is_fenced);
+        counts.then(|| remaining.unwrap_or_default().as_secs())
     }
 }
 
@@ -281,7 +284,8 @@ impl LeaseOps {
         let reader =
             (self.local.handle()?.feature_level() >= LEASE_OWNER_LEVEL).then(|| permit.principal.clone());
         let timer = Arc::clone(&started(&self.state, &self.local.oversight)?.timer);
-        Ok(LeaseList { view, of_source, reader, timer })
+        let is_fenced = self.following.check_current(&view).is_err();
+        Ok(LeaseList { view, of_source, reader, timer, is_fenced })
     }
 
     /// Returns the current state, once this member also knows the renewals that `call` asks for.

@@ -76,7 +76,8 @@ impl CommandFormat {
             Message::Signal(Signal::Forwarded { answers }) => (answers.len(), 0),
             Message::Signal(Signal::LeaseQuestion(question)) => (question.call.lease_count(), 0),
             Message::Signal(Signal::LeaseAnswer(answer)) => {
-                (answer.closed.len() + answer.ages.len(), size_of_val(&answer.ages[..]))
+                let times = answer.ages.len() + answer.counted.len();
+                (answer.closed.len() + times, times * size_of::<crate::LeaseTime>())
             }
             Message::Signal(_) | Message::Promise(_) => (0, 0),
         };

@@ -20,13 +20,13 @@ pub struct LeaseVersion {
     pub set_by: LogIndex,
 }
 
-/// How long ago a lease was last renewed in memory.
+/// A time that belongs to one version of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RenewalAge {
-    /// What was renewed.
+pub struct LeaseTime {
+    /// The version.
     pub lease: LeaseVersion,
-    /// No longer than the real time.
-    pub age: Duration,
+    /// By the sender's countdown, which may pause.
+    pub time: Duration,
 }
 
 /// Renewals to remember, or leases whose last renewal is wanted.
@@ -76,8 +76,10 @@ pub struct LeaseAnswer {
     pub index: LogIndex,
     /// From the leader: the renewals that must go through the log instead.
     pub closed: Vec<LeaseVersion>,
-    /// What was asked for.
-    pub ages: Vec<RenewalAge>,
+    /// How long ago the wanted leases were last renewed in memory.
+    pub ages: Vec<LeaseTime>,
+    /// From the leader: how long they would live without those renewals.
+    pub counted: Vec<LeaseTime>,
     /// Where the next page begins, if there is one.
     pub next_from: Option<LeaseId>,
     /// The sender may not know of renewals that are older than this.

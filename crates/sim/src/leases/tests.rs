@@ -71,25 +71,22 @@ impl Holder {
         self.wait(3 * SECOND);
     }
 
-    /// Replaces the leader, and returns for how long clients could not renew.
+    /// Replaces the leader, and returns for how long some member had none. Its countdown has paused meanwhile.
     fn cause(&mut self, fault: Fault) -> Duration {
         let (began, leader) = (self.cluster.now(), self.cluster.leader().unwrap());
         let elections = self.cluster.invariants.elections();
         match fault {
             Fault::Partition => self.cluster.network.split(|node| node == leader),
-            Fault::Pause => self.cluster.pause(leader, 60_000_000),
+            Fault::Pause => self.cluster.pause(leader, 2_500_000),
             Fault::Crash => self.cluster.crash(leader, Crash::PowerLost, "crashes"),
         }
         assert!(
             self.cluster.run_until(began.after(TTL), |cluster| cluster.invariants.elections() > elections)
         );
-        let outage = self.cluster.now().since(began);
-        self.wait(SECOND);
         self.cluster.network.mend();
-        self.cluster.resume(leader);
         self.cluster.restart(leader);
         self.await_leader();
-        outage
+        self.cluster.now().since(began)
     }
 
     fn exists(&self) -> bool {

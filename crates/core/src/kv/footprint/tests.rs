@@ -61,7 +61,7 @@ fn the_costs_are_those_of_the_manual() {
         member.apply(Txn::put(key, value, Condition::Always)).unwrap();
         member.store.memory_bytes()
     };
-    assert_eq!([cost(16, 4), cost(60, 128), cost(60, 4096)], [254, 498, 466]);
+    assert_eq!([cost(16, 4), cost(60, 128), cost(60, 4096)], [256, 500, 468]);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn leases_are_refused_at_the_quota_for_every_user() {
     let mut member = Member::new(FOOTPRINT_LEVEL, QUOTA_BYTES);
     let grant = |id| Action::Grant { lease: LeaseId(id), ttl_seconds: 60 };
     let granted = (1..10_000).take_while(|id| member.apply(grant(*id)).is_ok()).count();
-    assert_eq!(granted as u64, QUOTA_BYTES / 512 + 1);
+    assert_eq!(granted as u64, QUOTA_BYTES / 640 + 1);
 }
 
 #[test]

@@ -403,6 +403,8 @@ mod compacted {
         watched.delete_all();
         watched.put("after", 1);
         watched.publish();
+        // As if it had more changes than the index is asked for.
+        watched.hub.watchers.get_mut(&one).unwrap().is_scanning = true;
         let mut next = |id| {
             let is_large = watched.hub.is_at_large_revision(id, &watched.store);
             let Delivery { changes, through, is_partial, .. } = watched.take(id, usize::MAX).unwrap();

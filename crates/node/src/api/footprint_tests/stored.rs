@@ -71,11 +71,12 @@ fn measuring(test: impl FnOnce(&mut Member, &Meter) + Send) {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             meter.attach();
+            let renewals = Renewals::default();
             test(
                 &mut Member {
                     store: Store::default(),
-                    timer: LeaseTimer::default(),
-                    renewals: Renewals::default(),
+                    timer: LeaseTimer::new(renewals.clone()),
+                    renewals,
                     applied: 0,
                 },
                 meter,

@@ -285,11 +285,20 @@ impl RenewalProtocol {
             Origin::Clients(ids) => self.confirmed.push(Input::Confirmed { ids, deadline, index }),
             Origin::Follower { node, question: id } => {
                 let table = self.table.lock();
-                let AgePage { ages, next_from } = table.ages(&call);
+                let AgePage { ages, counted, next_from } = table.ages(&call);
                 let horizon = table.horizon();
                 step.respond(
                     node,
-                    LeaseAnswer { id, index, closed, ages, next_from, horizon, ..LeaseAnswer::default() },
+                    LeaseAnswer {
+                        id,
+                        index,
+                        closed,
+                        ages,
+                        counted,
+                        next_from,
+                        horizon,
+                        ..LeaseAnswer::default()
+                    },
                 );
             }
         }
@@ -319,7 +328,7 @@ impl RenewalProtocol {
         let is_complete = self.has_led_before();
         let mut table = self.table.lock();
         table.witness(&call.renewed);
-        let AgePage { ages, next_from } = table.ages(&call);
+        let AgePage { ages, next_from, .. } = table.ages(&call);
         let horizon = if is_complete { table.horizon() } else { table.uptime() };
         step.respond(
             from,
@@ -351,13 +360,13 @@ impl RenewalProtocol {
     }
 
     fn on_leaders_answer(&mut self, mut batch: Batch, answer: LeaseAnswer, step: &mut Step<'_>) {
-        let LeaseAnswer { index, closed, ages, next_from, horizon, .. } = answer;
+        let LeaseAnswer { index, closed, ages, counted, next_from, horizon, .. } = answer;
         let mut table = self.table.lock();
         for lease in closed {
             table.close(lease);
         }
         if batch.call.wants_ages() {
-            table.learn(&ages, horizon);
+            table.learn(&ages, &counted, horizon);
         }
         drop(table);
         if next_from.is_some() {
