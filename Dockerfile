@@ -12,7 +12,7 @@ FROM gcr.io/distroless/cc-debian13:nonroot AS default-runtime
 # The compiler runs on the builder's own processor. For another one, it cross-compiles.
 FROM --platform=${BUILDPLATFORM} ${RUST_IMAGE:-default-rust} AS build
 ARG TARGETARCH
-# dist, or dev for a quick build without optimization.
+# dist; pgo for the fastest program, which takes twice as long and cannot cross-compile; or dev for a quick build.
 ARG PROFILE=dist
 COPY scripts/build-for /usr/local/bin/
 RUN build-for "${TARGETARCH}" prepare
@@ -21,6 +21,7 @@ COPY Cargo.toml Cargo.lock ./
 COPY .cargo .cargo
 COPY crates crates
 COPY proto proto
+COPY scripts/pgo scripts/
 COPY src src
 # What the build is of, for build_info; empty: unknown.
 ARG REVISION=unknown

@@ -4,6 +4,7 @@
 import argparse
 import difflib
 import re
+import statistics
 import sys
 from pathlib import Path
 
@@ -77,6 +78,17 @@ def distance() -> list[str]:
             f"{regions('Linearizable read at a follower')}."]
 
 
+def features() -> str:
+    """Returns the range of all features, so that the README cannot show only the best ones."""
+    page = "docs/measured/features.md"
+    rows = [cells(line) for line in re.findall(r"^\| .* \| \d+ \| .*", read(page), re.MULTILINE)]
+    rates = {name: float(rate.split()[0]) for name, _clients, _ours, _theirs, rate, _cpu in rows}
+    slowest, fastest = min(rates, key=rates.__getitem__), max(rates, key=rates.__getitem__)
+    return (f"Over [{len(rates)} features]({page}) through etcd's own client, kuberaft's rate is from **{rates[slowest]:.1f} to "
+            f"{rates[fastest]:,.0f} times** etcd's, with a median of {statistics.median(rates.values()):.1f}. "
+            f'The slowest is "{slowest}".')
+
+
 def figures() -> str:
     # The README says which build these are of.
     for page in ("everyday.md", "etcd.md"):
@@ -84,7 +96,7 @@ def figures() -> str:
     compared = "docs/measured/etcd.md"
     columns = [name.lower() for name in row("etcd.md", r"load \| clients")]
     version = find(r"etcd (\d+\.\d+\.\d+)", compared)[1]
-    lines = distance()
+    lines = [features(), "", *distance()]
     lines += ["", f"| On loopback, at 100 writes/s with TLS and watchers | kuberaft | etcd {version} |", "| --- | ---: | ---: |"]
     for name, (rate, figure) in EVERYDAY.items():
         found = row("everyday.md", rf"{rate} \| {figure}")
