@@ -116,19 +116,22 @@ fn a_leader_below_its_reserve_hands_over_and_takes_part_again_once_there_is_spac
 }
 
 #[test]
-fn a_lease_loses_no_time_while_a_low_disk_refuses_its_renewals() {
+fn a_lease_loses_no_time_while_a_low_disk_refuses_logged_renewals() {
     let Some((cluster, disks)) = on_small_disks(1) else { return };
     let node = &cluster.nodes[0];
-    let lease = json!({"ID": 7});
-    assert_eq!(node.call_etcd("lease/grant", &json!({"ID": 7, "TTL": 600})).0, 200);
+    let (active, idle) = (json!({"ID": 6, "TTL": 600}), json!({"ID": 7, "TTL": 24}));
+    for lease in [&active, &idle] {
+        assert_eq!(node.call_etcd("lease/grant", lease).0, 200);
+    }
     let remaining = || {
-        let (_, body) = node.call_etcd("lease/timetolive", &lease);
+        let (_, body) = node.call_etcd("lease/timetolive", &idle);
         serde_json::from_str::<Value>(&body).unwrap()["TTL"].as_str().unwrap().parse::<u64>().unwrap()
     };
-    until("its time runs", || (remaining() < 599).then_some(()));
+    until("half of its time is over", || (remaining() < 11).then_some(()));
     disks[0].fill_but(RESERVE_BYTES / 2);
     refuses_writes(node);
-    assert!(node.call_etcd("lease/keepalive", &lease).1.contains("error"));
+    assert!(node.call_etcd("lease/keepalive", &idle).1.contains("error"));
+    assert!(node.call_etcd("lease/keepalive", &active).1.contains(r#""TTL":"600""#));
 
     let before = remaining();
     // However much longer this takes, none of it may count.

@@ -22,6 +22,7 @@ const LAYERS: &[&str] = &[
     "users",
     "keys",
     "renewals",
+    "lease_keeper",
     "leases",
     "watch",
     "queue",

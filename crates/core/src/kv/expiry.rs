@@ -368,6 +368,7 @@ mod tests {
             self.entries += 1;
             let command = Command { action, idempotency_key: None };
             self.store.execute_command(LogIndex(self.entries), LogTime(0), command, &mut Vec::new()).unwrap();
+            self.timer.progress.applied_index = LogIndex(self.entries);
             self.timer.learn(&self.store.view());
         }
 
