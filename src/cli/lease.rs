@@ -20,7 +20,7 @@ pub(super) enum LeaseCommand {
     KeepAlive(KeepAliveFlags),
     /// Revoke a lease and delete its keys, or revoke all leases without keys
     Revoke(RevokeFlags),
-    /// List all leases, with their number of keys and the time left
+    /// List all leases, with their number of keys and, except at a standby, the time left
     List(LeaseListFlags),
 }
 
