@@ -86,7 +86,7 @@ def features() -> str:
     slowest, fastest = min(rates, key=rates.__getitem__), max(rates, key=rates.__getitem__)
     return (f"Over [{len(rates)} features]({page}) through etcd's own client, kuberaft's rate is from **{rates[slowest]:.1f} to "
             f"{rates[fastest]:,.0f} times** etcd's, with a median of {statistics.median(rates.values()):.1f}. "
-            f'The slowest is "{slowest}".')
+            f'The smallest lead is in the row "{slowest}".')
 
 
 def figures() -> str:
