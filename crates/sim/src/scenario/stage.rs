@@ -2,7 +2,7 @@
 
 use kuberaft_plant::Planted;
 use kuberaft_raft::RoleName;
-use kuberaft_types::{Instant, LogIndex, Term};
+use kuberaft_types::{FeatureLevel, Instant, LogIndex, Term};
 
 use super::narrator::{Draft, Narrator, name, names};
 use super::story::{NodeState, Sent, Step, StepKind, Story};
@@ -19,6 +19,9 @@ pub(super) type StoryResult<T = ()> = Result<T, Failed>;
 
 /// Nodes in every scenario.
 pub(super) const NODES: usize = 3;
+
+/// Higher levels add messages that the paper does not have. They would need explaining, and would change the run behind each shared link.
+const STORY_LEVEL_MAX: FeatureLevel = FeatureLevel(11);
 
 /// Changes made to every cluster's setup: to see a scenario fail.
 pub(super) type Tamper = fn(&mut Setup);
@@ -306,6 +309,7 @@ pub(super) fn new_cluster(
     let mut setup = Setup::calm(seed, nodes);
     // Part of no story.
     setup.raft.state_check_interval = std::time::Duration::ZERO;
+    setup.level = Some(setup.feature_level().min(STORY_LEVEL_MAX));
     setup.raft.rules = planted.into();
     setup.disk.slow_of_thousand = 0;
     change(&mut setup);

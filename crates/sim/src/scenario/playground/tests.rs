@@ -44,6 +44,7 @@ fn random_actions_break_nothing_and_the_drawn_logs_agree_once_all_is_restored() 
             .record();
         assert_eq!(recording.failure, None, "seed {seed}");
         assert!(!says(&recording, "NO majority"), "seed {seed}");
+        assert!(recording.messages.iter().all(|message| message.kind != "LeaseQuestion"), "seed {seed}");
         let log = recording.nodes[0].log.last().unwrap();
         for node in &recording.nodes {
             assert_eq!(
