@@ -15,14 +15,16 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 /// - `narenas`: with several arenas, new rows could not reuse the space of rows that another thread loaded at the start.
 /// - `dirty_decay_ms`, `muzzy_decay_ms`: freed memory returns to the system after one second instead of ten, because a
 ///   container's limit counts it.
-/// - `tcache_max`, `tcache_ncached_max`: sled reads pages into zeroed buffers of 128 KiB. Outside the thread caches,
-///   jemalloc zeroes those by returning pages to the system, which takes a third of a start.
+/// - `calloc_madvise_threshold`: from this size on, zeroed buffers get fresh pages. By default, jemalloc writes zeros to those of up to
+///   8 MiB, which makes 16 MiB of sled's idle buffers resident. Its buffers of 128 KiB for reading stay below the threshold, because
+///   fresh pages for those would take a third of a start.
+/// - `tcache_ncached_max`: each thread keeps only a few large buffers.
 /// - `tcache_gc_incr_bytes`: at its default, the thread caches are trimmed so often that a write takes 2% more instructions.
 #[expect(unsafe_code, reason = "jemalloc declares this symbol as a weak pointer to a C string")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
 static ALLOCATOR_SETTINGS: &u8 =
-    &c"narenas:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:131072,tcache_ncached_max:16384-131072:4,tcache_gc_incr_bytes:1048576"
+    &c"narenas:1,dirty_decay_ms:1000,muzzy_decay_ms:0,calloc_madvise_threshold:262144,tcache_ncached_max:16384-32768:4,tcache_gc_incr_bytes:1048576"
         .to_bytes_with_nul()[0];
 
 /// Moves the calling thread to one of the arenas for I/O threads, so that it does not contend with apply for the first arena's
@@ -58,6 +60,19 @@ fn control(name: &CStr, mut new: Option<c_uint>) -> Option<c_uint> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn large_zeroed_buffers_take_no_memory_until_they_are_written() {
+        let resident_kib = || {
+            let status = std::fs::read_to_string("/proc/self/status").unwrap();
+            let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
+            line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
+        };
+        let before = resident_kib();
+        let buffers: Vec<_> = (0..256).map(|_| std::hint::black_box(vec![0_u8; 1 << 20])).collect();
+        assert!(resident_kib() < before + (128 << 10), "{} buffers are resident", buffers.len());
+    }
 
     #[test]
     fn io_threads_leave_the_first_arena_and_do_not_share_one() {
