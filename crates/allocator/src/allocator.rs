@@ -15,7 +15,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 /// - `narenas`: with several arenas, new rows could not reuse the space of rows that another thread loaded at the start.
 /// - `dirty_decay_ms`, `muzzy_decay_ms`: freed memory returns to the system after one second instead of ten, because a
 ///   container's limit counts it.
-/// - `calloc_madvise_threshold`: from this size on, zeroed buffers get fresh pages. By default, jemalloc writes zeros to those of up to
+/// - `calloc_madvise_threshold`: from this size on, zeroed buffers get fresh pages. By default, jemalloc writes zeros to reused ones of up to
 ///   8 MiB, which makes 16 MiB of sled's idle buffers resident. Its buffers of 128 KiB for reading stay below the threshold, because
 ///   fresh pages for those would take a third of a start.
 /// - `tcache_ncached_max`: each thread keeps only a few large buffers.
@@ -70,8 +70,13 @@ mod tests {
             line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
         };
         let before = resident_kib();
-        let buffers: Vec<_> = (0..256).map(|_| std::hint::black_box(vec![0_u8; 1 << 20])).collect();
-        assert!(resident_kib() < before + (128 << 10), "{} buffers are resident", buffers.len());
+        let reused = |_| {
+            // jemalloc knows that new pages are zero, so only a buffer in the place of a freed one shows what it does.
+            drop(std::hint::black_box(Vec::<u8>::with_capacity(1 << 20)));
+            std::hint::black_box(vec![0_u8; 1 << 20])
+        };
+        let buffers: Vec<_> = (0..256).map(reused).collect();
+        assert!(resident_kib() < before + (64 << 10), "{} buffers are resident", buffers.len());
     }
 
     #[test]
