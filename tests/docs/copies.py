@@ -84,7 +84,7 @@ def features() -> str:
     rows = [cells(line) for line in re.findall(r"^\| .* \| \d+ \| .*", read(page), re.MULTILINE)]
     rates = {name: float(rate.split()[0]) for name, _clients, _ours, _theirs, rate, _cpu in rows}
     slowest, fastest = min(rates, key=rates.__getitem__), max(rates, key=rates.__getitem__)
-    return (f"Over [{len(rates)} features]({page}) through etcd's own client, kuberaft's rate is from **{rates[slowest]:.1f} to "
+    return (f"Over [{len(rates)} features]({page}) of etcd's API, kuberaft's rate is from **{rates[slowest]:.1f} to "
             f"{rates[fastest]:,.0f} times** etcd's, with a median of {statistics.median(rates.values()):.1f}. "
             f'The smallest lead is in the row "{slowest}".')
 
