@@ -10,6 +10,9 @@ use crate::wall_time::{TIME_LEVEL, with_time, without_time};
 /// The highest feature level that this program understands.
 pub const FEATURE_LEVEL: FeatureLevel = FeatureLevel(12);
 
+/// From this level on, followers commit by themselves. An earlier version would not wait for that in its reads.
+const FOLLOWER_COMMIT_LEVEL: FeatureLevel = FeatureLevel(12);
+
 /// Starts a Raft node for the store. `Raft::new` would treat its commands as opaque.
 pub const KV_COMMANDS: CommandFormat = CommandFormat {
     size_bytes: command_bytes,
@@ -21,7 +24,11 @@ pub const KV_COMMANDS: CommandFormat = CommandFormat {
 /// Returns Raft's default settings, at this program's feature level.
 #[must_use]
 pub fn raft_settings() -> Settings {
-    Settings { feature_level: FEATURE_LEVEL, ..Settings::default() }
+    Settings {
+        feature_level: FEATURE_LEVEL,
+        follower_commit_level: Some(FOLLOWER_COMMIT_LEVEL),
+        ..Settings::default()
+    }
 }
 
 /// Returns what an entry counts for against windows and batch limits.

@@ -122,6 +122,16 @@ bugs! {
     AnyQuestionConfirms "any-question-confirms"
         "A follower's ReadIndex request confirms its reads, even if it and the leader are no quorum",
     EarlierEchoConfirms "earlier-echo-confirms" "A read is confirmed by the echo of a round that began before it",
+    ReadIgnoresAnnounced "read-ignores-announced"
+        "A read waits only for the leader's commit index, although a follower may have committed more",
+    AnnouncedTakenForCommit "announced-taken-for-commit"
+        "A follower commits the announced index that its read waits for, although only the leader may have flushed it",
+    AnnounceBeforeFlush "announce-before-flush" "A leader announces entries as durable before it has flushed them",
+    FollowerCommitsEarlierTerm "follower-commits-earlier-term"
+        "A follower commits an entry of an earlier term because it and its leader have flushed it",
+    PairCommitsAmongFive "pair-commits-among-five" "A follower commits what it and its leader have flushed, among five voters",
+    EarlierEchoBounds "earlier-echo-bounds"
+        "A read skips an announced entry because a follower had not flushed it some time before the read began",
     CollectHistory "collect-history" "Values are collected although the history still needs them",
     OutcomeDependsOnCache "outcome-depends-on-cache" "A transaction sees only the values that are cached",
     CollectAheadOfCheckpoint "collect-ahead-of-checkpoint"

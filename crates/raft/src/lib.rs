@@ -80,7 +80,7 @@
 //! | Folder | Holds |
 //! | --- | --- |
 //! | `interface/` | The types on these pages |
-//! | `extensions/` | Pre-votes, linearizable reads, leases, leadership transfer, membership changes by joint consensus, snapshots, batching and adaptive timeouts |
+//! | `extensions/` | Pre-votes, linearizable reads, leases, leadership transfer, membership changes by joint consensus, snapshots, commit at a follower, batching and adaptive timeouts |
 //! | `product/` | What only kuberaft needs: full and failing disks, repair and health |
 //!
 //! # What the caller must do
@@ -90,7 +90,7 @@
 //!
 //! | Effect | Do this | Then pass |
 //! | --- | --- | --- |
-//! | [`Effect::Send`] | Send it at once. It depends on nothing durable. | |
+//! | [`Effect::Send`] | Send it at once. It waits for no flush. | |
 //! | [`LogInput::Append`] | Store the term, the vote, the truncation and the entries, all or nothing, and flush. | [`Event::Appended`], or [`Event::AppendFailed`] |
 //! | [`LogInput::Acknowledge`] | **Send it only when the append that it names, and all before it, are durable.** `IoId(0)` names none. | |
 //! | [`LogInput::Load`] | Read entries that the node no longer has in memory. | [`Event::Loaded`] |
@@ -106,7 +106,7 @@
 //! | [`Effect::Observe`] | Log it, count it, or ignore it. | |
 //!
 //! Raft's safety rests on the rule in bold. A [`Promise`] is a vote or an acknowledgement of entries, and a node that forgot one in a crash
-//! could elect two leaders or lose a committed write. A [`Signal`] promises nothing. Beyond that:
+//! could elect two leaders or lose a committed write. A [`Signal`] speaks only of flushes that you have reported. Beyond that:
 //!
 //! - **The network** may lose, repeat, delay and reorder messages, with one exception: deliver a [`Signal::Forward`] at most once, or its commands
 //!   are applied twice. It must not alter a message. Encoding is up to you, and [`Message::check`] rejects what no correct peer sends.

@@ -287,7 +287,7 @@ pub struct Frame {
 pub struct Message {
     #[prost(
         oneof = "message::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -331,11 +331,13 @@ pub mod message {
         LostData(super::LostData),
         #[prost(message, tag = "18")]
         StateDigests(super::StateDigests),
-        /// Both from feature level 12 on.
+        /// All three from feature level 12 on.
         #[prost(message, tag = "19")]
         LeaseQuestion(super::LeaseQuestion),
         #[prost(message, tag = "20")]
         LeaseAnswer(super::LeaseAnswer),
+        #[prost(message, tag = "21")]
+        Announce(super::Announce),
     }
 }
 /// Place and term of an entry; both 0: before the first.
@@ -430,6 +432,17 @@ pub struct RoundEcho {
     /// For how long the sender ignores other candidates after it heard this leader; 0: not at all.
     #[prost(uint32, tag = "4")]
     pub stickiness_ms: u32,
+    /// How far the sender's log is durable. It has committed no more than this by an Announce.
+    #[prost(uint64, tag = "5")]
+    pub durable: u64,
+}
+/// The leader's log is durable up to this entry, and it and the receiver are a majority.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Announce {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Forward {
@@ -582,6 +595,9 @@ pub struct ReadIndexAt {
     pub term: u64,
     #[prost(uint64, tag = "3")]
     pub index: u64,
+    /// A later entry that a follower may have committed by an Announce, or 0. Reads wait for it too.
+    #[prost(uint64, tag = "4")]
+    pub announced: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRefused {
@@ -696,6 +712,9 @@ pub struct LeaseAnswer {
     /// From the leader: how long the wanted leases would live without renewals in memory.
     #[prost(message, repeated, tag = "9")]
     pub counted: ::prost::alloc::vec::Vec<LeaseTime>,
+    /// From the leader: as in ReadIndexAt.
+    #[prost(uint64, tag = "10")]
+    pub announced: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseTime {

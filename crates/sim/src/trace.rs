@@ -223,10 +223,13 @@ impl fmt::Display for DisplayMessage<'_> {
                 write!(f, "append after {prev} rejected, may agree at {hint}, term {term}")
             }
             Signal::RoundEcho { term, round, .. } => write!(f, "echo of round {round}, term {term}"),
+            Signal::Announce { term, index } => write!(f, "own log is durable up to {index}, term {term}"),
             Signal::Forward { proposals } => write!(f, "forwards {} writes", proposals.len()),
             Signal::Forwarded { answers } => write!(f, "answers {} forwarded writes", answers.len()),
             Signal::ReadIndex { .. } => write!(f, "read index?"),
-            Signal::ReadIndexAt { term, index, .. } => write!(f, "read index {index}, term {term}"),
+            Signal::ReadIndexAt { term, index, announced, .. } => {
+                write!(f, "read index {}, term {term}", index.max(announced))
+            }
             Signal::ReadIndexRefused { .. } => write!(f, "read index refused"),
             Signal::TimeoutNow { term } => write!(f, "take over from the leader of term {term}"),
             Signal::Removed { index } => write!(f, "removed by entry {index}"),
@@ -429,6 +432,7 @@ pub(super) fn words(message: &Message) -> u64 {
             }
             Signal::LeaseQuestion(question) => (19, question.id.0, question.term.0),
             Signal::LeaseAnswer(answer) => (20, answer.id.0, answer.index.0),
+            Signal::Announce { term, index } => (21, term.0, index.0),
         },
     };
     kind | a.wrapping_mul(0xff51_afd7_ed55_8ccd) ^ b.rotate_left(40)

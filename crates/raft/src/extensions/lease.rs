@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::paper::leader::Leading;
 use crate::paper::node::Node;
 use crate::paper::role::{Leader, Role};
-use crate::types::{Instant, NodeId};
+use crate::types::{Instant, LogIndex, NodeId};
 use crate::{Effect, Raft, Settings, Signal};
 
 /// What a follower says of a read round.
@@ -22,6 +22,8 @@ pub(crate) struct Echo {
     pub(crate) round: u64,
     /// For how long it ignores other candidates since then, in milliseconds.
     pub(crate) stickiness_ms: u32,
+    /// How far its log was durable, if it says so.
+    pub(crate) durable: Option<LogIndex>,
 }
 
 /// A read round's way to a follower and back, by the leader's clock.
@@ -87,7 +89,9 @@ impl Leading<'_> {
         let (index, term) = (self.node.log.commit(), self.node.hard_state.term);
         self.node.reads.add_ready(index, local);
         for (to, id) in remote {
-            out.push(Effect::Send { to, signal: Signal::ReadIndexAt { id, term, index } });
+            // With leases, nothing is announced.
+            let signal = Signal::ReadIndexAt { id, term, index, announced: LogIndex(0) };
+            out.push(Effect::Send { to, signal });
         }
     }
 }

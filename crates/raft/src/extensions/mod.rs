@@ -1,6 +1,7 @@
 //! What a Raft in production adds to elections and replication: snapshots, membership changes, and most of the thesis.
 
 pub(crate) mod compaction;
+pub(crate) mod follower_commit;
 pub(crate) mod hold;
 pub(crate) mod install;
 pub(crate) mod lease;

@@ -64,8 +64,8 @@ impl Raft {
                 follower.leader_contact = Some(now);
                 if let Some(session) = follower.session {
                     // The round is no news, so it confirms no read and extends no lease.
-                    let term = node.hard_state.term;
-                    let signal = Signal::RoundEcho { term, session, round: 0, stickiness_ms: 0 };
+                    let (term, durable) = (node.hard_state.term, node.log.durable());
+                    let signal = Signal::RoundEcho { term, session, round: 0, stickiness_ms: 0, durable };
                     out.push(Effect::Send { to: peer, signal });
                 }
             }

@@ -4,19 +4,21 @@ use std::cmp::Reverse;
 
 use super::reads::Confirming;
 use crate::paper::leader::Leading;
-use crate::types::{Instant, NodeId, ReadId};
+use crate::types::{Instant, LogIndex, NodeId, ReadId};
 use crate::{Effect, Signal};
 
 impl Leading<'_> {
     /// Responds to a follower's question: at once if the two are a quorum, as among three voters, and otherwise after a round.
     pub(crate) fn on_read_index(&mut self, now: Instant, from: NodeId, id: ReadId, out: &mut Vec<Effect>) {
         let rules = self.node.settings.rules;
-        let index = self.node.log.commit();
+        let (index, announced) = (self.node.log.commit(), self.leader.announced_index(self.node));
         if rules.may_read(index, self.leader.noop_index)
             && rules.question_confirms(self.configuration(), self.node.id, from)
+            && !(announced > index && self.is_commit_overdue(now))
         {
             let term = self.node.hard_state.term;
-            out.push(Effect::Send { to: from, signal: Signal::ReadIndexAt { id, term, index } });
+            out.push(Effect::Send { to: from, signal: Signal::ReadIndexAt { id, term, index, announced } });
+            self.await_at(from, announced, out);
             // The leader's own reads need not wait for the round in flight: one that leaves with this response costs no frame of its
             // own, and its echo shares one with the follower's next question.
             if self.node.reads.take_ride() {
@@ -50,7 +52,8 @@ impl Leading<'_> {
     /// Lets the reads that wait await the next round.
     fn start_read_round(&mut self, now: Instant) {
         let round = self.node.settings.rules.round_to_await(self.leader.round, self.node.reads.confirming());
-        self.node.reads.start_round(now, round, self.node.log.commit());
+        let announced = self.leader.announced_index(self.node);
+        self.node.reads.start_round(now, round, self.node.log.commit(), announced);
     }
 
     /// Starts a round that goes only to the voters that are needed for a majority, which saves the others' CPU time. If one
@@ -82,7 +85,8 @@ impl Leading<'_> {
             self.node.reads.add_ready(index, local);
             let term = self.node.hard_state.term;
             for (to, id) in remote {
-                out.push(Effect::Send { to, signal: Signal::ReadIndexAt { id, term, index } });
+                let signal = Signal::ReadIndexAt { id, term, index, announced: LogIndex(0) };
+                out.push(Effect::Send { to, signal });
             }
         }
         if has_served {
@@ -90,13 +94,19 @@ impl Leading<'_> {
         }
     }
 
+    /// Takes the oldest round, with its read index, once a majority has echoed it and that index is committed.
     fn take_confirmed(&mut self) -> Option<Confirming> {
         let oldest = self.node.reads.confirming()?;
         let echoed = |id: NodeId| match self.leader.progress.get(&id) {
             _ if id == self.node.id => u64::MAX,
             progress => progress.map_or(0, |progress| progress.echoed_round),
         };
-        let is_confirmed = self.node.settings.rules.is_confirmed(self.configuration(), oldest, echoed);
-        is_confirmed.then(|| self.node.reads.take_confirmed()).flatten()
+        if !self.node.settings.rules.is_confirmed(self.configuration(), oldest, echoed) {
+            return None;
+        }
+        let index = Some(self.read_index_of(oldest)).filter(|index| *index <= self.node.log.commit())?;
+        let mut reads = self.node.reads.take_confirmed()?;
+        reads.index = index;
+        Some(reads)
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct LocalReads {
 pub(crate) struct Confirming {
     pub(crate) round: u64,
     pub(crate) index: LogIndex,
+    /// A later entry that a follower may have [committed](super::follower_commit) when the round began, or 0.
+    pub(crate) announced: LogIndex,
     sent_at: Instant,
     pub(crate) local: Vec<LocalReads>,
     pub(crate) remote: Vec<(NodeId, ReadId)>,
@@ -41,6 +43,15 @@ struct ReadIndexRequest {
     id: ReadId,
     asked_at: Instant,
     /// Those that waited when it was asked, and that no earlier question was asked for.
+    local: Vec<LocalReads>,
+}
+
+/// Confirmed reads. They wait until everything up to `index` has been handed to apply.
+#[derive(Debug)]
+struct ReadyReads {
+    index: LogIndex,
+    /// Since when they wait, if the index was only announced, and so may never be committed.
+    announced_since: Option<Instant>,
     local: Vec<LocalReads>,
 }
 
@@ -61,8 +72,7 @@ pub(crate) struct Reads {
     /// How long this leader took to answer the question that it answered last.
     answer_took: Duration,
     quick_answers: Quickness,
-    /// Confirmed; they wait until everything up to the index has been handed to apply.
-    ready: VecDeque<(LogIndex, Vec<LocalReads>)>,
+    ready: VecDeque<ReadyReads>,
 }
 
 impl Reads {
@@ -104,9 +114,9 @@ impl Reads {
         self.held_until.take_if(|end| *end <= now).is_some()
     }
 
-    pub(crate) fn start_round(&mut self, now: Instant, round: u64, index: LogIndex) {
+    pub(crate) fn start_round(&mut self, now: Instant, round: u64, index: LogIndex, announced: LogIndex) {
         let (local, remote) = self.take_waiting();
-        self.confirming.push_back(Confirming { round, index, sent_at: now, local, remote });
+        self.confirming.push_back(Confirming { round, index, announced, sent_at: now, local, remote });
     }
 
     /// Takes what waits for a round; what a round is under way for stays.
@@ -232,14 +242,48 @@ impl Reads {
 
     pub(crate) fn add_ready(&mut self, index: LogIndex, local: Vec<LocalReads>) {
         if !local.is_empty() {
-            self.ready.push_back((index, local));
+            self.ready.push_back(ReadyReads { index, announced_since: None, local });
         }
+    }
+
+    /// Adds confirmed reads that must see the committed `index`, and the `announced` one if that is later.
+    pub(crate) fn add_announced(
+        &mut self,
+        now: Instant,
+        index: LogIndex,
+        announced: LogIndex,
+        local: Vec<LocalReads>,
+    ) {
+        if announced > index && !local.is_empty() {
+            self.ready.push_back(ReadyReads { index: announced, announced_since: Some(now), local });
+        } else {
+            self.add_ready(index, local);
+        }
+    }
+
+    /// Lets reads begin again that wait for an announced index above `commit`, if they have `waited_enough` since the given time.
+    /// Returns whether there were any.
+    pub(crate) fn restart_announced(
+        &mut self,
+        commit: LogIndex,
+        waited_enough: impl Fn(Instant) -> bool,
+    ) -> bool {
+        let mut restarted = Vec::new();
+        self.ready.retain_mut(|reads| {
+            if reads.index > commit && reads.announced_since.is_some_and(&waited_enough) {
+                restarted.append(&mut reads.local);
+            }
+            !reads.local.is_empty()
+        });
+        let has_any = !restarted.is_empty();
+        self.wait_again(restarted);
+        has_any
     }
 
     /// Takes confirmed reads whose index is at most `handed`.
     pub(crate) fn take_ready(&mut self, handed: LogIndex) -> Option<(LogIndex, Vec<ReadId>)> {
-        let position = self.ready.iter().position(|(index, _)| *index <= handed)?;
-        let (index, local) = self.ready.remove(position)?;
+        let position = self.ready.iter().position(|reads| reads.index <= handed)?;
+        let ReadyReads { index, local, .. } = self.ready.remove(position)?;
         Some((index, local.into_iter().flat_map(|reads| reads.ids).collect()))
     }
 
@@ -251,7 +295,7 @@ impl Reads {
     fn pending(&self) -> impl Iterator<Item = &LocalReads> {
         let confirming = self.confirming.iter().flat_map(|confirming| &confirming.local);
         let asking = self.questions.iter().flat_map(|question| &question.local);
-        let ready = self.ready.iter().flat_map(|(_, local)| local);
+        let ready = self.ready.iter().flat_map(|reads| &reads.local);
         self.waiting.iter().chain(confirming).chain(asking).chain(ready)
     }
 
@@ -273,10 +317,10 @@ impl Reads {
             question.local.retain_mut(&mut keep);
         }
         self.drop_idle_questions();
-        for (_, local) in &mut self.ready {
+        for ReadyReads { local, .. } in &mut self.ready {
             local.retain_mut(&mut keep);
         }
-        self.ready.retain(|(_, local)| !local.is_empty());
+        self.ready.retain(|reads| !reads.local.is_empty());
         expired
     }
 
@@ -305,7 +349,7 @@ impl Reads {
         let questions = self.questions.len();
         assert!(questions == 0 || follows, "{questions} questions are open, but no leader is known");
         assert!(questions <= QUESTIONS_MAX, "{questions} questions are open, at most {QUESTIONS_MAX} may be");
-        for (index, _) in &self.ready {
+        for ReadyReads { index, .. } in &self.ready {
             assert!(
                 handed.is_none_or(|handed| *index > handed),
                 "reads wait for {index}, but {handed:?} is handed to apply"

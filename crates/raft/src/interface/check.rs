@@ -151,10 +151,12 @@ impl Signal {
                 position("hint", *hint, *term)?;
                 if hint.index > prev.index { Err(Unfit::Hint { hint: *hint, prev: *prev }) } else { Ok(()) }
             }
-            Self::RoundEcho { term, session: of, .. } => {
+            Self::RoundEcho { term, session: of, durable, .. } => {
                 elected_term(*term)?;
-                session(*of)
+                session(*of)?;
+                index(*durable)
             }
+            Self::Announce { term, index: at } => elected_term(*term).and_then(|()| index(*at)),
             Self::Forwarded { answers } => {
                 let appended = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
                 for at in appended {
@@ -165,9 +167,9 @@ impl Signal {
                 }
                 Ok(())
             }
-            Self::ReadIndexAt { term, index: at, .. } => {
+            Self::ReadIndexAt { term, index: at, announced, .. } => {
                 elected_term(*term)?;
-                index(*at)
+                index(*at.max(announced))
             }
             Self::Removed { index: at } => index(*at),
             Self::LostData { term, session: of, match_index } => {
@@ -177,7 +179,9 @@ impl Signal {
             }
             Self::StateDigests { digests } => digests.iter().try_for_each(|(at, _)| index(*at)),
             Self::LeaseQuestion(question) => elected_term(question.term),
-            Self::LeaseAnswer(answer) => elected_term(answer.term).and_then(|()| index(answer.index)),
+            Self::LeaseAnswer(answer) => {
+                elected_term(answer.term).and_then(|()| index(answer.index.max(answer.announced)))
+            }
             Self::Forward { .. } | Self::ReadIndex { .. } | Self::ReadIndexRefused { .. } => Ok(()),
         }
     }

@@ -35,6 +35,15 @@ pub enum Input {
         deadline: Instant,
         /// The leader's commit index.
         index: LogIndex,
+        /// As in [`Signal::ReadIndexAt`](crate::Signal::ReadIndexAt).
+        announced: LogIndex,
+    },
+    /// At the leader: such reads of another member wait for an announced index.
+    Awaited {
+        /// The member.
+        peer: NodeId,
+        /// The announced index.
+        index: LogIndex,
     },
     /// Turns pre-votes on or off from the next timeout on, for the playground.
     PreVote(bool),

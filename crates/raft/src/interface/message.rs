@@ -1,6 +1,6 @@
 //! What nodes say to each other.
 //!
-//! Two families, told apart by type: a [`Signal`] promises nothing about the sender's disk and may leave at
+//! Two families, told apart by type: a [`Signal`] depends on no flush that is still to come, and may leave at
 //! once; a [`Promise`] may leave only when the append it speaks of is durable. Only
 //! [`LogInput::Acknowledge`](crate::LogInput::Acknowledge) can carry a promise, and it names the append to wait for.
 
@@ -14,7 +14,7 @@ use crate::{Entry, LeaseAnswer, LeaseQuestion, Refusal};
 /// Anything that arrives from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Says nothing about the sender's disk.
+    /// Waits for no flush.
     Signal(Signal),
     /// Rests on what the sender's disk holds.
     Promise(Promise),
@@ -62,6 +62,7 @@ impl Message {
             },
             Signal::AppendRejected { term, prev, .. } => summary("AppendRejected", *term, prev.index),
             Signal::RoundEcho { term, .. } => summary("HeartbeatReply", *term, None),
+            Signal::Announce { term, index } => summary("Announce", *term, *index),
             Signal::Forward { .. } => summary("Forward", None, None),
             Signal::Forwarded { .. } => summary("Forwarded", None, None),
             Signal::ReadIndex { .. } => summary("ReadIndex", None, None),
@@ -87,7 +88,7 @@ fn summary(
     MessageSummary { message, term: term.into(), index: index.into() }
 }
 
-/// A message that may leave before anything is durable.
+/// A message that may leave without waiting for a flush.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Signal {
     /// Would you vote for me? (thesis, 9.6). Changes nothing at the receiver.
@@ -130,6 +131,18 @@ pub enum Signal {
         /// For how long the sender promises to ignore other candidates after it heard this leader, in milliseconds,
         /// even if it restarts; 0: no promise. The lease of a leader depends on it (thesis, 6.4.1).
         stickiness_ms: u32,
+        /// How far the sender's log is durable, whoever wrote it. It has committed no more than this by a [`Signal::Announce`].
+        durable: LogIndex,
+    },
+    /// The leader's log is durable up to `index`, and it and the receiver are a majority. See
+    /// [`Settings::follower_commit_level`](crate::Settings::follower_commit_level).
+    ///
+    /// It is sent only once the flush is over, so it waits for nothing more.
+    Announce {
+        /// The leader's term.
+        term: Term,
+        /// Its last durable entry, or an earlier one.
+        index: LogIndex,
     },
     /// A follower's clients' writes, for the leader to propose. Never forwarded again.
     Forward {
@@ -146,7 +159,7 @@ pub enum Signal {
         /// The follower's batch.
         id: ReadId,
     },
-    /// The answer to [`Signal::ReadIndex`]: reads are linearizable once `index` is applied.
+    /// The answer to [`Signal::ReadIndex`]: reads are linearizable once `index` and `announced` are applied.
     ReadIndexAt {
         /// The follower's batch.
         id: ReadId,
@@ -154,6 +167,8 @@ pub enum Signal {
         term: Term,
         /// The leader's commit index when it was confirmed to be the leader.
         index: LogIndex,
+        /// A later entry that a follower may have committed by a [`Signal::Announce`], or 0. It is not known to be committed.
+        announced: LogIndex,
     },
     /// The leader could not confirm that it leads; or the receiver is none.
     ReadIndexRefused {
@@ -270,6 +285,7 @@ impl Message {
                 Signal::VoteRefused { term, .. }
                 | Signal::AppendRejected { term, .. }
                 | Signal::RoundEcho { term, .. }
+                | Signal::Announce { term, .. }
                 | Signal::ReadIndexAt { term, .. }
                 | Signal::TimeoutNow { term }
                 | Signal::LostData { term, .. } => Some(*term),
@@ -297,7 +313,7 @@ impl Node {
     pub(crate) fn is_out_of_place(&self, from: NodeId, message: &Message) -> bool {
         let Message::Signal(signal) = message else { return false };
         match signal {
-            Signal::TimeoutNow { term } | Signal::LostData { term, .. } => {
+            Signal::TimeoutNow { term } | Signal::LostData { term, .. } | Signal::Announce { term, .. } => {
                 self.last_leader != Some((from, *term))
             }
             Signal::ReadIndexAt { .. } | Signal::ReadIndexRefused { .. } => {

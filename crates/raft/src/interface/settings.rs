@@ -54,6 +54,9 @@ pub struct Settings {
     pub state_check_interval: Duration,
     /// The highest feature level that this node's program understands.
     pub feature_level: FeatureLevel,
+    /// From this [feature level](crate::Configuration::feature_level) on, a follower among three voters commits what it and its
+    /// leader have flushed, which saves its writes a round trip. `None`: never. It has no effect with `lease_reads`.
+    pub follower_commit_level: Option<FeatureLevel>,
     /// After each step, check that the state does not contradict itself. Debug builds always do.
     pub self_checks: bool,
     /// What safety depends on.
@@ -83,6 +86,7 @@ impl Default for Settings {
             disk_stall_timeout: Duration::from_secs(3),
             state_check_interval: Duration::from_secs(1),
             feature_level: FeatureLevel(0),
+            follower_commit_level: None,
             self_checks: false,
             rules: Rules::default(),
         }

@@ -13,6 +13,7 @@ impl Follower {
             leader_contact: None,
             unheard_since: None,
             verified: LogIndex(0),
+            announced: LogIndex(0),
             acknowledged: None,
             echoed_round: 0,
             session: None,
@@ -89,6 +90,9 @@ impl Following<'_> {
                 // It lacks entries that it has no room for. Asking for them would have them sent for nothing.
                 self.echo_round(from, term, session, round, out);
                 self.forward_proposals(now, out);
+                if self.node.restart_overdue_reads(now) {
+                    self.move_reads(now, out);
+                }
                 return;
             }
             let limit = LogPosition { index: prev.index.prev(), term: prev.term };
@@ -116,6 +120,7 @@ impl Following<'_> {
             );
         }
         self.forward_proposals(now, out);
+        self.node.restart_overdue_reads(now);
         self.move_reads(now, out);
     }
 
@@ -214,7 +219,8 @@ impl Following<'_> {
         let stickiness_ms = self.node.stickiness_ms();
         if round > self.follower.echoed_round {
             self.follower.echoed_round = round;
-            let signal = Signal::RoundEcho { term, session, round, stickiness_ms };
+            let durable = self.node.log.durable();
+            let signal = Signal::RoundEcho { term, session, round, stickiness_ms, durable };
             out.push(Effect::Send { to, signal });
         }
     }
@@ -225,13 +231,15 @@ impl Following<'_> {
         id: ReadId,
         term: Term,
         index: LogIndex,
+        announced: LogIndex,
         out: &mut Vec<Effect>,
     ) {
         let (rules, verified) = (self.node.settings.rules, self.follower.verified);
         if let Some(reads) = self.node.reads.take_answered(now, |question| rules.answers(id, question)) {
-            self.node.reads.add_ready(index, reads);
+            self.node.reads.add_announced(now, index, announced, reads);
             if term == self.node.hard_state.term {
-                self.node.log.commit_to(rules.commit_at_follower(&self.node.log, verified, index));
+                let leader_commit = rules.commit_in_read_index(index, announced);
+                self.node.log.commit_to(rules.commit_at_follower(&self.node.log, verified, leader_commit));
             }
             // Those that came after the question was sent need one of their own.
             self.move_reads(now, out);

@@ -192,7 +192,7 @@ impl Leading<'_> {
             if let Some((_, Ok(position))) = answers.last()
                 && let Some(progress) = self.leader.progress.get_mut(&to)
             {
-                progress.forwarded_through = position.index;
+                progress.awaited_through = position.index;
             }
             out.push(Effect::Send { to, signal: Signal::Forwarded { answers } });
         }
@@ -240,6 +240,9 @@ impl Leading<'_> {
         self.leader.next_heartbeat = now.after(self.node.settings.heartbeat_interval);
         self.leader.recent.note(now, self.node.log.last().index, timeout);
         self.start_round(now, out);
+        if self.node.restart_overdue_reads(now) {
+            self.move_reads(now, out);
+        }
         self.advance_transfer(out);
         self.promote_learners(now, out)?;
         self.after_heartbeat(now, out);
@@ -325,6 +328,9 @@ impl Leading<'_> {
         let is_new = |echo: &Echo| echo.round > progress.echoed_round && echo.round <= self.leader.round;
         if let Some(echo) = echo.filter(is_new) {
             progress.echoed_round = echo.round;
+            if let Some(durable) = echo.durable {
+                progress.announced.note_echo(echo.round, durable);
+            }
             if let Ok(place) = self.leader.rounds_sent.binary_search_by_key(&echo.round, |(sent, _)| *sent) {
                 let (_, sent_at) = self.leader.rounds_sent[place];
                 let trip = RoundTrip { sent_at, received_at: now };
@@ -432,20 +438,19 @@ impl Leading<'_> {
         // Writes go first: the appends that carry them tell the commit index, too, and save messages of its own.
         self.form_batches(now, out);
         self.tell_commit(out);
+        self.confirm_reads(now, out);
         self.move_reads(now, out);
         self.settle_configuration(now, out)
     }
 
-    /// Tells the followers whose clients wait for this commit, as writers or watchers, unless an append has just told them. The
-    /// others learn of it from the next append or heartbeat, which saves a message for each write.
-    fn tell_commit(&mut self, out: &mut Vec<Effect>) {
+    /// Tells the followers whose clients wait for this commit, unless they know of it already. The others learn of it from the
+    /// next append or heartbeat, which saves a message for each write.
+    pub(crate) fn tell_commit(&mut self, out: &mut Vec<Effect>) {
         let commit = self.node.log.commit();
         let (outgoing, progress) = self.outgoing();
         for (to, progress) in progress {
-            // A follower can commit only what it was sent, so one that lags is not told again and again.
-            let is_watched = outgoing.watched.contains(to) && matches!(progress.flow, Flow::Replicate(_));
-            let watched_through = if is_watched { progress.next_index.prev() } else { LogIndex(0) };
-            if progress.commit_sent < commit.min(progress.forwarded_through.max(watched_through)) {
+            let awaited = progress.awaits_through(outgoing.watched.contains(to));
+            if progress.commit_sent.max(progress.commits_by_itself()) < commit.min(awaited) {
                 send_heartbeat(&outgoing, *to, progress, out);
             }
         }

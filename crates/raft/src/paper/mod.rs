@@ -20,6 +20,9 @@
 //! | | `eager_followers` | none; they would hear of each commit at once |
 //! | | `before_batches`, `record_time`, `before_heartbeat`, `restore_followers`, `after_heartbeat` | nothing |
 //!
+//! Among three voters, a follower can also [commit by itself](crate::extensions::follower_commit). To read on without that, take
+//! `announce`, `commit_announced` and `restart_overdue_reads` for nothing, and every announced index for 0.
+//!
 //! A `CommandFormat` tells the size of a command, which is its length unless the state machine compresses it.
 
 pub(crate) mod election;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::log::Log;
 use crate::extensions::compaction::FollowerLag;
+use crate::extensions::follower_commit::Announced;
 use crate::extensions::hold::Quickness;
 use crate::extensions::read_ahead::ReadAhead;
 use crate::extensions::timing::Samples;
@@ -63,8 +64,9 @@ pub(crate) struct Progress {
     pub(crate) commit_sent: LogIndex,
     /// Of a learner: since when it has kept up with the leader.
     pub(crate) caught_up_since: Option<Instant>,
-    /// Last entry that the leader appended on this follower's behalf: its client waits for the commit.
-    pub(crate) forwarded_through: LogIndex,
+    /// Last entry whose commit a client of this follower waits for: its own write, or one that its read must see.
+    pub(crate) awaited_through: LogIndex,
+    pub(crate) announced: Announced,
     /// Until when, by the leader's clock, it has promised to ignore other candidates (thesis, 6.4.1).
     pub(crate) lease_until: Instant,
     /// While it needs more than the trailing log.
@@ -116,7 +118,8 @@ impl Progress {
             quick_echoes: Quickness::default(),
             commit_sent: LogIndex(0),
             caught_up_since: None,
-            forwarded_through: LogIndex(0),
+            awaited_through: LogIndex(0),
+            announced: Announced::default(),
             lease_until: Instant(0),
             lag: None,
             restoration: None,
@@ -131,6 +134,16 @@ impl Progress {
     /// How many entries of a log that ends at `last` it lacks, as far as it has said.
     pub(crate) fn lacks(&self, last: LogIndex) -> u64 {
         last.0.saturating_sub(self.match_index.0)
+    }
+
+    /// The last entry whose commit the follower should learn of at once. One that `is_watched` has watchers.
+    pub(crate) fn awaits_through(&self, is_watched: bool) -> LogIndex {
+        // A follower can commit only what it was sent, so one that lags is not told again and again.
+        if is_watched && matches!(self.flow, Flow::Replicate(_)) {
+            self.awaited_through.max(self.next_index.prev())
+        } else {
+            self.awaited_through
+        }
     }
 
     /// Messages and bytes in the window.
@@ -203,9 +216,9 @@ impl Progress {
         let commit = log.commit();
         assert!(self.commit_sent <= commit, "{} was sent of commit index {commit}", self.commit_sent);
         assert!(
-            self.forwarded_through <= last,
-            "its writes were appended up to {}, but the log ends at {last}",
-            self.forwarded_through
+            self.awaited_through <= last,
+            "its clients wait for entry {}, but the log ends at {last}",
+            self.awaited_through
         );
         if let Flow::Replicate(window) = &self.flow {
             window.assert_invariants(*match_index, *next_index, window_messages);

@@ -30,6 +30,8 @@ pub(crate) struct Follower {
     pub(crate) unheard_since: Option<Instant>,
     /// Last entry known to equal the leader's (of this term).
     pub(crate) verified: LogIndex,
+    /// How far this leader has [announced](crate::extensions::follower_commit) its own log to be durable.
+    pub(crate) announced: LogIndex,
     /// What the response to the last append has acknowledged, or will after its flush. `None` after a rejection.
     pub(crate) acknowledged: Option<LogIndex>,
     /// Latest read round echoed to the leader.

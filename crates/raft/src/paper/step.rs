@@ -19,10 +19,10 @@ use crate::extensions::members::ChangeRequest;
 use crate::extensions::reads::LocalReads;
 use crate::interface::input::Input;
 use crate::product::commands::CommandFormat;
-use crate::types::{Instant, NodeId, ProposalId, ReadId, RequestId, Term};
+use crate::types::{Instant, IoId, NodeId, ProposalId, ReadId, RequestId, Term};
 use crate::{
-    AdminRefusal, Effect, Event, HaltReason, HardState, Message, Observation, Promise, Proposal, Refusal,
-    RefusalReason, Settings, SettingsError, Signal, WriteOutcome,
+    AdminRefusal, Effect, Event, ForwardAnswer, HaltReason, HardState, Message, Observation, Promise,
+    Proposal, Refusal, RefusalReason, Settings, SettingsError, Signal, WriteOutcome,
 };
 
 /// The consensus state of one node.
@@ -85,15 +85,7 @@ impl Raft {
                 self.node.reads.add(LocalReads { ids, deadline });
                 self.move_reads(now, out);
             }
-            Event::Appended { io } => {
-                self.node.log.on_durable(io);
-                self.node.on_flushed(now, out);
-                self.lead(now, out, |leading, out| {
-                    leading.advance_commit(now, out)?;
-                    leading.form_batches(now, out);
-                    ControlFlow::Continue(())
-                });
-            }
+            Event::Appended { io } => self.on_durable(now, io, out),
             Event::AppendFailed => out.push(Effect::Halt(HaltReason::DiskFailed)),
             Event::Loaded { peer, entries } if peer != self.node.id => {
                 // Late if the leadership that asked for them has ended.
@@ -130,6 +122,20 @@ impl Raft {
             }
         }
         self.finish_step(now, out);
+    }
+
+    fn on_durable(&mut self, now: Instant, io: IoId, out: &mut Vec<Effect>) {
+        self.node.log.on_durable(io);
+        self.node.on_flushed(now, out);
+        self.lead(now, out, |leading, out| {
+            leading.advance_commit(now, out)?;
+            leading.announce(out);
+            leading.form_batches(now, out);
+            ControlFlow::Continue(())
+        });
+        if let Some(mut following) = self.following() {
+            following.commit_announced();
+        }
     }
 
     /// Writes and hands out what a step has changed.
@@ -292,7 +298,7 @@ impl Raft {
             | Message::Promise(Promise::VoteGranted { .. }) => self.on_vote_answer(now, from, &message, out),
             Message::Signal(Signal::Append(append)) => self.on_append(now, from, append, out),
             Message::Promise(Promise::Appended { term, session, match_index, round, stickiness_ms }) => {
-                let echo = Some(Echo { round, stickiness_ms });
+                let echo = Some(Echo { round, stickiness_ms, durable: None });
                 self.lead(now, out, |leading, out| {
                     if !leading.on_contact(now, from, term, session, echo, out) {
                         return ControlFlow::Continue(());
@@ -300,8 +306,8 @@ impl Raft {
                     leading.on_appended_at(now, from, match_index, out)
                 });
             }
-            Message::Signal(Signal::RoundEcho { term, session, round, stickiness_ms }) => {
-                let echo = Some(Echo { round, stickiness_ms });
+            Message::Signal(Signal::RoundEcho { term, session, round, stickiness_ms, durable }) => {
+                let echo = Some(Echo { round, stickiness_ms, durable: Some(durable) });
                 self.lead(now, out, |leading, out| {
                     leading.on_contact(now, from, term, session, echo, out);
                     ControlFlow::Continue(())
@@ -315,22 +321,19 @@ impl Raft {
                     ControlFlow::Continue(())
                 });
             }
-            Message::Signal(Signal::Forward { proposals }) => self.on_forward(now, from, proposals, out),
-            Message::Signal(Signal::Forwarded { answers }) => {
-                self.note_response(from);
-                let (handed, rules) = (self.node.log.handed(), self.node.settings.rules);
-                self.node.proposals.on_forwarded(from, answers, handed, rules, out);
-                // What a former leader has refused goes to its successor. The same member would only refuse it again.
-                if self.leader() != Some(from) {
-                    self.move_proposals(now, out);
+            Message::Signal(Signal::Announce { term, index }) => {
+                if let Some(mut following) = self.following() {
+                    following.on_announce(term, index);
                 }
             }
+            Message::Signal(Signal::Forward { proposals }) => self.on_forward(now, from, proposals, out),
+            Message::Signal(Signal::Forwarded { answers }) => self.on_forwarded(now, from, answers, out),
             Message::Signal(Signal::ReadIndex { id }) => self.on_read_index(now, from, id, out),
-            Message::Signal(Signal::ReadIndexAt { id, term, index }) => {
+            Message::Signal(Signal::ReadIndexAt { id, term, index, announced }) => {
                 self.note_response(from);
                 // Late if this node follows nobody any more: it has asked a leader.
                 if let Some(mut following) = self.following() {
-                    following.on_read_index_at(now, id, term, index, out);
+                    following.on_read_index_at(now, id, term, index, announced, out);
                 }
             }
             Message::Signal(Signal::ReadIndexRefused { id }) => self.node.reads.on_refused(id),
@@ -412,6 +415,22 @@ impl Raft {
         }
     }
 
+    fn on_forwarded(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        answers: Vec<ForwardAnswer>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.note_response(from);
+        let (handed, rules) = (self.node.log.handed(), self.node.settings.rules);
+        self.node.proposals.on_forwarded(from, answers, handed, rules, out);
+        // What a former leader has refused goes to its successor. The same member would only refuse it again.
+        if self.leader() != Some(from) {
+            self.move_proposals(now, out);
+        }
+    }
+
     fn on_change_members(&mut self, now: Instant, asked: ChangeRequest, out: &mut Vec<Effect>) {
         if matches!(self.role, Role::Leader(_)) {
             self.lead(now, out, |leading, out| leading.on_change_members(now, asked, out));
@@ -481,6 +500,8 @@ impl Raft {
             self.node.last_leader = Some((leader, term));
             self.node.on_leader_known(leader, out);
         }
+        // The next leader's log may end before an index that this one has announced.
+        self.node.reads.restart_announced(self.node.log.commit(), |_| true);
         for (to, id) in self.node.reads.reset() {
             out.push(Effect::Send { to, signal: Signal::ReadIndexRefused { id } });
         }

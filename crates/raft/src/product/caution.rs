@@ -38,6 +38,7 @@ impl Promised {
             Message::Promise(Promise::Appended { term, match_index, .. }) => {
                 Some(Self { term: *term, index: *match_index })
             }
+            Message::Signal(Signal::Announce { term, index }) => Some(Self { term: *term, index: *index }),
             Message::Promise(Promise::VoteGranted { term }) => in_term(*term),
             // A candidate's own vote is durable before it asks for others. A leader's entries need not be.
             Message::Signal(Signal::RequestVote(request)) => in_term(request.term),

@@ -21,9 +21,14 @@ impl Raft {
             Input::Refused(peer) => self.on_refused(now, peer),
             Input::Receiving(peer) => self.on_receiving(now, peer, out),
             Input::WallClock(time) => self.node.product.wall_clock.reading = Some((now, time)),
-            Input::Confirmed { ids, deadline, index } => {
-                self.on_confirmed(LocalReads { ids, deadline }, index);
+            Input::Confirmed { ids, deadline, index, announced } => {
+                self.on_confirmed(now, LocalReads { ids, deadline }, index, announced);
                 self.finish_step(now, out);
+            }
+            Input::Awaited { peer, index } => {
+                if let Some(mut leading) = self.leading() {
+                    leading.await_at(peer, index, out);
+                }
             }
             Input::PreVote(is_on) => self.node.settings.pre_vote = is_on,
             Input::Replayed { applied, dropped_through } => self.node.on_replayed(applied, dropped_through),

@@ -74,6 +74,8 @@ pub struct LeaseAnswer {
     pub term: Term,
     /// From the leader: a read index.
     pub index: LogIndex,
+    /// From the leader: as in [`Signal::ReadIndexAt`](crate::Signal::ReadIndexAt).
+    pub announced: LogIndex,
     /// From the leader: the renewals that must go through the log instead.
     pub closed: Vec<LeaseVersion>,
     /// How long ago the wanted leases were last renewed in memory.
@@ -99,6 +101,8 @@ pub struct TermStanding<'a> {
     pub leader: Option<NodeId>,
     /// At a leader that has committed an entry of its term: what a read would wait for.
     pub read_index: Option<LogIndex>,
+    /// At a leader: a later entry that the read would wait for too, since a follower may have committed it. Otherwise 0.
+    pub announced: LogIndex,
     /// Whether the node would still be in this term after a restart.
     pub is_term_durable: bool,
     /// The configuration in force.
@@ -121,6 +125,7 @@ pub fn term_standing(raft: &Raft, now: Instant) -> TermStanding<'_> {
         term,
         leader: raft.leader().filter(|_| !is_unheard),
         read_index: may_read.then_some(commit),
+        announced: if let Role::Leader(leader) = role { leader.announced_index(node) } else { LogIndex(0) },
         is_term_durable: node.log.term_at(node.log.durable()) == Some(term),
         configuration: node.log.configuration().map(AsRef::as_ref),
         configuration_index: node.log.configuration_index(),
@@ -128,13 +133,19 @@ pub fn term_standing(raft: &Raft, now: Instant) -> TermStanding<'_> {
 }
 
 impl Raft {
-    /// Takes reads for which the leader of the present term has confirmed `index`.
-    pub(crate) fn on_confirmed(&mut self, reads: LocalReads, index: LogIndex) {
+    /// Takes reads for which the leader of the present term has confirmed `index`, and that wait for `announced` too.
+    pub(crate) fn on_confirmed(
+        &mut self,
+        now: Instant,
+        reads: LocalReads,
+        index: LogIndex,
+        announced: LogIndex,
+    ) {
         if let Role::Follower(follower) = &self.role {
             let commit =
                 self.node.settings.rules.commit_at_follower(&self.node.log, follower.verified, index);
             self.node.log.commit_to(commit);
         }
-        self.node.reads.add_ready(index, vec![reads]);
+        self.node.reads.add_announced(now, index, announced, vec![reads]);
     }
 }

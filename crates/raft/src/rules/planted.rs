@@ -209,6 +209,49 @@ impl Rules {
     }
 }
 
+/// Commit at a follower.
+impl Rules {
+    pub(crate) fn pair_commits(
+        self,
+        configuration: &Configuration,
+        leader: NodeId,
+        follower: NodeId,
+    ) -> bool {
+        let is_among_five = configuration.voters.len() == 5 && configuration.is_voter(follower);
+        SOUND.pair_commits(configuration, leader, follower)
+            || (is_among_five && self.has(Plant::PairCommitsAmongFive))
+    }
+
+    pub(crate) fn may_announce_through(self, log: &Log) -> LogIndex {
+        if self.has(Plant::AnnounceBeforeFlush) { log.last().index } else { SOUND.may_announce_through(log) }
+    }
+
+    pub(crate) fn commit_announced(self, log: &Log, announced: LogIndex, own: Term) -> LogIndex {
+        if self.has(Plant::FollowerCommitsEarlierTerm) {
+            announced.min(log.durable())
+        } else {
+            SOUND.commit_announced(log, announced, own)
+        }
+    }
+
+    pub(crate) fn read_awaits(self, announced: LogIndex) -> LogIndex {
+        if self.has(Plant::ReadIgnoresAnnounced) { LogIndex(0) } else { SOUND.read_awaits(announced) }
+    }
+
+    pub(crate) fn commit_in_read_index(self, index: LogIndex, announced: LogIndex) -> LogIndex {
+        if self.has(Plant::AnnouncedTakenForCommit) {
+            index.max(announced)
+        } else {
+            SOUND.commit_in_read_index(index, announced)
+        }
+    }
+
+    pub(crate) fn echo_bounds_commit(self, echoed_round: u64, round: u64) -> bool {
+        SOUND.echo_bounds_commit(echoed_round, round)
+            || (echoed_round > 0 && self.has(Plant::EarlierEchoBounds))
+    }
+}
+
 /// Reads and leases.
 impl Rules {
     pub(crate) fn may_read(self, commit: LogIndex, noop: LogIndex) -> bool {

@@ -247,6 +247,50 @@ impl Rules {
     }
 }
 
+/// [Commit at a follower](crate::extensions::follower_commit).
+impl Rules {
+    /// Whether a follower may commit what it and its leader have flushed, under this committed configuration.
+    pub(crate) fn pair_commits(
+        self,
+        configuration: &Configuration,
+        leader: NodeId,
+        follower: NodeId,
+    ) -> bool {
+        !configuration.is_joint()
+            && configuration.voters.len() == 3
+            && configuration.has_quorum(|id| id == leader || id == follower)
+    }
+
+    /// Up to where a leader may announce its log: what is durable, since the follower counts it toward a majority.
+    pub(crate) fn may_announce_through(self, log: &Log) -> LogIndex {
+        log.durable()
+    }
+
+    /// Up to where a follower in term `own` may commit, if its log is the leader's up to `announced`: as far as it is durable here
+    /// too, provided that this is an entry of that term (paper, figure 8).
+    pub(crate) fn commit_announced(self, log: &Log, announced: LogIndex, own: Term) -> LogIndex {
+        let index = announced.min(log.durable());
+        if self.may_commit(log.term_at(index), own) { index } else { log.commit() }
+    }
+
+    /// What a read waits for besides the leader's commit index: all that a follower may have committed, and responded to.
+    pub(crate) fn read_awaits(self, announced: LogIndex) -> LogIndex {
+        announced
+    }
+
+    /// What the response to a question for a read index says of the leader's commit index. Only the leader may have flushed the
+    /// announced entry.
+    pub(crate) fn commit_in_read_index(self, index: LogIndex, _announced: LogIndex) -> LogIndex {
+        index
+    }
+
+    /// Whether the durable index in an echo bounds what its sender had committed when the reads of `round` began. After the echo
+    /// of an earlier round, it may have flushed and committed more.
+    pub(crate) fn echo_bounds_commit(self, echoed_round: u64, round: u64) -> bool {
+        echoed_round >= round
+    }
+}
+
 /// Reads and leases.
 impl Rules {
     /// Whether a leader may serve reads: it has committed the no-op of its term. Before, it does not know what earlier

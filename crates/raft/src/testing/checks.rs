@@ -2,6 +2,7 @@
 
 use super::cluster::{TestCluster, TestNode};
 use super::trace::name;
+use crate::paper::role::Role;
 use crate::types::{LogIndex, NodeId};
 use crate::{HardState, Promise, RoleName};
 
@@ -72,8 +73,17 @@ impl TestCluster {
         self.clients.on_committed(index, &entry.payload)?;
         let position = entry.position();
         let holds = |id: NodeId| self.nodes.get(&id).is_some_and(|node| node.disk.durable.covers(position));
-        let has_quorum =
-            raft.node.log.configuration().is_some_and(|configuration| configuration.has_quorum(holds));
+        // A follower commits by the voters for which the entry was announced, even if a change has reached it since.
+        let deciding = match &raft.role {
+            Role::Follower(_) => {
+                raft.node.log.committed_configuration().map(|(_, configuration)| configuration)
+            }
+            _ => None,
+        };
+        let has_quorum = deciding
+            .into_iter()
+            .chain(raft.node.log.configuration())
+            .any(|configuration| configuration.has_quorum(holds));
         let is_whole = raft.node.log.configuration().is_some_and(|configuration| {
             configuration.members().keys().all(|id| self.nodes.contains_key(id))
         });

@@ -81,6 +81,7 @@ type Todo = VecDeque<(Event, Option<String>)>;
 
 impl TestCluster {
     pub(super) fn new(settings: Settings, seed: u64, is_traced: bool) -> Self {
+        let trace = TestTrace::new(is_traced, settings.follower_commit_level.is_some());
         Self {
             now: Instant(0),
             nodes: BTreeMap::new(),
@@ -91,7 +92,7 @@ impl TestCluster {
             seed,
             clients: TestClients::default(),
             administrators: AdminRequests::default(),
-            trace: TestTrace::new(is_traced),
+            trace,
             history: History::default(),
             violation: None,
             steps: 0,

@@ -8,7 +8,7 @@ use super::clients::TestRequest;
 use super::cluster::{InitialNode, TestCluster};
 use super::parse;
 use crate::paper::role::Role;
-use crate::types::{Instant, NodeId, RequestId};
+use crate::types::{FeatureLevel, Instant, NodeId, RequestId};
 use crate::{Event, HardState, Settings};
 
 const ONE_WAY: Duration = Duration::from_millis(20);
@@ -19,7 +19,8 @@ const TICK: Duration = Duration::from_micros(100);
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn cluster_of(voters: u64, seed: u64) -> TestCluster {
-    let mut cluster = TestCluster::new(Settings::default(), seed, false);
+    let settings = Settings { follower_commit_level: Some(FeatureLevel(0)), ..Settings::default() };
+    let mut cluster = TestCluster::new(settings, seed, false);
     let ids: Vec<NodeId> = (1..=voters).map(NodeId).collect();
     for id in &ids {
         let voters = Some(parse::configuration(&ids));
@@ -86,7 +87,8 @@ fn check(case: Case) {
 #[test]
 fn no_write_waits_for_the_commit_of_another() {
     check(Case { voters: 3, is_write: true, at_leader: true, round_trips: 1 });
-    check(Case { voters: 3, is_write: true, at_leader: false, round_trips: 2 });
+    check(Case { voters: 3, is_write: true, at_leader: false, round_trips: 1 });
+    check(Case { voters: 5, is_write: true, at_leader: false, round_trips: 2 });
 }
 
 #[test]

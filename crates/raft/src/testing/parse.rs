@@ -141,6 +141,8 @@ pub(super) fn message(args: &mut ArgumentConsumer) -> Result<Message> {
     let index = LogIndex(number("index")?);
     let match_index = LogIndex(number("match")?);
     let commit_index = LogIndex(number("commit")?);
+    let announced = LogIndex(number("announced")?);
+    let durable = LogIndex(number("durable")?);
     let id = number("id")?;
     let transfer = number("transfer")? == 1;
     let unheard = number("unheard")? == 1;
@@ -170,14 +172,15 @@ pub(super) fn message(args: &mut ArgumentConsumer) -> Result<Message> {
             })
         }
         "AppendRejected" => Signal::AppendRejected { term, session, prev, hint },
-        "RoundEcho" => Signal::RoundEcho { term, session, round, stickiness_ms },
+        "RoundEcho" => Signal::RoundEcho { term, session, round, stickiness_ms, durable },
+        "Announce" => Signal::Announce { term, index },
         "Forwarded" => {
             let refused = args.take_key("refused").map(refusal).transpose()?;
             let answer: ForwardAnswer = (ProposalId(id), refused.map_or(Ok(at), Err));
             Signal::Forwarded { answers: vec![answer] }
         }
         "ReadIndex" => Signal::ReadIndex { id: ReadId(id) },
-        "ReadIndexAt" => Signal::ReadIndexAt { id: ReadId(id), term, index },
+        "ReadIndexAt" => Signal::ReadIndexAt { id: ReadId(id), term, index, announced },
         "VoteGranted" => return Ok(Promise::VoteGranted { term }.into()),
         "TimeoutNow" => Signal::TimeoutNow { term },
         "Removed" => Signal::Removed { index },

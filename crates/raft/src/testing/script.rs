@@ -43,7 +43,7 @@ use super::cluster::{Envelope, InitialNode, TestCluster};
 use super::parse::{self, Result};
 use super::trace::{self, entries_text, name};
 use crate::internal::{Advice, DiskFacts, ReserveLeft};
-use crate::types::{LogIndex, NodeId, ProposalId, Session, Term};
+use crate::types::{FeatureLevel, LogIndex, NodeId, ProposalId, Session, Term};
 use crate::{Entry, Event, HardState, Settings};
 
 test_each_path! { in "crates/raft/src/testscripts" as scripts => run_script }
@@ -323,6 +323,7 @@ fn settings(args: &mut ArgumentConsumer) -> Result<Settings> {
             "trailing_entries" => settings.trailing_entries = value.parse()?,
             "transfer_log_entries_max" => settings.transfer_log_entries_max = value.parse()?,
             "lease_reads" => settings.lease_reads = value.parse()?,
+            "follower_commit_level" => settings.follower_commit_level = Some(FeatureLevel(value.parse()?)),
             "clock_drift_ppm" => settings.clock_drift_ppm = value.parse()?,
             "disk_stall_timeout" => settings.disk_stall_timeout = parse::duration(value)?,
             other => return Err(format!("no setting is called {other}").into()),

@@ -16,14 +16,16 @@ use crate::{
 #[derive(Default)]
 pub(super) struct TestTrace {
     is_on: bool,
+    /// The durable index in an echo matters only where followers commit.
+    shows_durable: bool,
     lines: Vec<String>,
     /// Followers' questions for a read index, numbered as they appear: their ids are random.
     questions: BTreeMap<ReadId, usize>,
 }
 
 impl TestTrace {
-    pub(super) fn new(is_on: bool) -> Self {
-        Self { is_on, ..Self::default() }
+    pub(super) fn new(is_on: bool, shows_durable: bool) -> Self {
+        Self { is_on, shows_durable, ..Self::default() }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -89,9 +91,11 @@ impl TestTrace {
             Signal::AppendRejected { term, session, prev, hint } => {
                 format!("AppendRejected term={term} prev={prev} hint={hint}{}", session_text(*session))
             }
-            Signal::RoundEcho { term, session, round, .. } => {
-                format!("RoundEcho term={term} round={round}{}", session_text(*session))
+            Signal::RoundEcho { term, session, round, durable, .. } => {
+                let durable = if self.shows_durable { format!(" durable={durable}") } else { String::new() };
+                format!("RoundEcho term={term} round={round}{durable}{}", session_text(*session))
             }
+            Signal::Announce { term, index } => format!("Announce term={term} index={index}"),
             Signal::Forward { proposals } => {
                 let writes = proposals.iter().map(|(id, command)| format!("p{id} {}", command_text(command)));
                 format!("Forward {}", writes.collect::<Vec<_>>().join(", "))
@@ -104,8 +108,10 @@ impl TestTrace {
                 format!("Forwarded {}", answers.collect::<Vec<_>>().join(", "))
             }
             Signal::ReadIndex { id } => format!("ReadIndex {}", self.question(*id)),
-            Signal::ReadIndexAt { id, term, index } => {
-                format!("ReadIndexAt {} term={term} index={index}", self.question(*id))
+            Signal::ReadIndexAt { id, term, index, announced } => {
+                let announced =
+                    if announced.0 > 0 { format!(" announced={announced}") } else { String::new() };
+                format!("ReadIndexAt {} term={term} index={index}{announced}", self.question(*id))
             }
             Signal::ReadIndexRefused { id } => format!("ReadIndexRefused {}", self.question(*id)),
             Signal::TimeoutNow { term } => format!("TimeoutNow term={term}"),
@@ -136,6 +142,7 @@ pub(super) fn kind(message: &Message) -> &'static str {
             Signal::Append(_) => "Append",
             Signal::AppendRejected { .. } => "AppendRejected",
             Signal::RoundEcho { .. } => "RoundEcho",
+            Signal::Announce { .. } => "Announce",
             Signal::Forward { .. } => "Forward",
             Signal::Forwarded { .. } => "Forwarded",
             Signal::ReadIndex { .. } => "ReadIndex",

@@ -13,7 +13,7 @@ use super::cluster::{Envelope, InitialNode, TestCluster};
 use super::members::new_member;
 use super::parse;
 use super::trace;
-use crate::types::{LogIndex, NodeId, Session};
+use crate::types::{FeatureLevel, LogIndex, NodeId, Session};
 use crate::{Change, Event, HardState, Settings};
 
 const SEEDS: u64 = 50;
@@ -89,6 +89,7 @@ impl Walk {
             trailing_entries: up_to(10) as u64 - 1,
             transfer_log_entries_max: up_to(20) as u64,
             lease_reads: check_quorum && seed % 2 == 1,
+            follower_commit_level: (seed % 5 > 0).then_some(FeatureLevel(0)),
             ..Settings::default()
         };
         let mut cluster = TestCluster::new(settings, seed, is_traced);

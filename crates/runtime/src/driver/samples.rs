@@ -199,6 +199,7 @@ mod tests {
             session: kuberaft_types::Session(1),
             round: 1,
             stickiness_ms: 0,
+            durable: kuberaft_types::LogIndex(0),
         };
         round.into()
     }

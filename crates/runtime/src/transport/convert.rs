@@ -143,9 +143,16 @@ fn signal_to_wire(signal: Signal) -> Body {
             prev: Some(position_to_wire(prev)),
             hint: Some(position_to_wire(hint)),
         }),
-        Signal::RoundEcho { term, session, round, stickiness_ms } => {
-            Body::RoundEcho(proto::RoundEcho { term: term.0, session: session.0, round, stickiness_ms })
+        Signal::RoundEcho { term, session, round, stickiness_ms, durable } => {
+            Body::RoundEcho(proto::RoundEcho {
+                term: term.0,
+                session: session.0,
+                round,
+                stickiness_ms,
+                durable: durable.0,
+            })
         }
+        Signal::Announce { term, index } => Body::Announce(proto::Announce { term: term.0, index: index.0 }),
         Signal::Forward { proposals } => Body::Forward(proto::Forward {
             proposals: proposals
                 .into_iter()
@@ -156,9 +163,12 @@ fn signal_to_wire(signal: Signal) -> Body {
             answers: answers.into_iter().map(|(id, answer)| answer_to_wire(id, answer)).collect(),
         }),
         Signal::ReadIndex { id } => Body::ReadIndex(proto::ReadIndex { id: id.0 }),
-        Signal::ReadIndexAt { id, term, index } => {
-            Body::ReadIndexAt(proto::ReadIndexAt { id: id.0, term: term.0, index: index.0 })
-        }
+        Signal::ReadIndexAt { id, term, index, announced } => Body::ReadIndexAt(proto::ReadIndexAt {
+            id: id.0,
+            term: term.0,
+            index: index.0,
+            announced: announced.0,
+        }),
         Signal::ReadIndexRefused { id } => Body::ReadIndexRefused(proto::ReadIndexRefused { id: id.0 }),
         Signal::TimeoutNow { term } => Body::TimeoutNow(proto::TimeoutNow { term: term.0 }),
         Signal::Removed { index } => Body::Removed(proto::Removed { index: index.0 }),
@@ -262,7 +272,9 @@ fn decoded(message: proto::Message) -> Result<Message, Malformed> {
             session: Session(m.session),
             round: m.round,
             stickiness_ms: m.stickiness_ms,
+            durable: LogIndex(m.durable),
         },
+        Body::Announce(m) => Signal::Announce { term: Term(m.term), index: LogIndex(m.index) },
         Body::Forward(forward) => forward_from_wire(forward)?,
         Body::Forwarded(forwarded) => {
             check_size("forwarded answers", forwarded.answers.len(), ITEMS_MAX)?;
@@ -270,9 +282,12 @@ fn decoded(message: proto::Message) -> Result<Message, Malformed> {
             Signal::Forwarded { answers }
         }
         Body::ReadIndex(m) => Signal::ReadIndex { id: ReadId(m.id) },
-        Body::ReadIndexAt(m) => {
-            Signal::ReadIndexAt { id: ReadId(m.id), term: Term(m.term), index: LogIndex(m.index) }
-        }
+        Body::ReadIndexAt(m) => Signal::ReadIndexAt {
+            id: ReadId(m.id),
+            term: Term(m.term),
+            index: LogIndex(m.index),
+            announced: LogIndex(m.announced),
+        },
         Body::ReadIndexRefused(m) => Signal::ReadIndexRefused { id: ReadId(m.id) },
         Body::TimeoutNow(m) => Signal::TimeoutNow { term: Term(m.term) },
         Body::Removed(m) => Signal::Removed { index: LogIndex(m.index) },

@@ -33,6 +33,7 @@ pub(super) fn said(message: &Message) -> String {
             format!("rejects the AppendEntries from {to} because it lacks {}", position(*prev))
         }
         Signal::RoundEcho { .. } => acknowledges_heartbeat(),
+        Signal::Announce { index, .. } => format!("announces to {to} that it has entry {index} on disk"),
         Signal::Forward { .. } => format!("forwards a write to {to}"),
         Signal::Forwarded { .. } => format!("responds to the write that {to} forwarded"),
         Signal::ReadIndex { .. } => format!("asks {to} for a read index"),

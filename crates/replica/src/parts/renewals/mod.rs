@@ -2,7 +2,7 @@
 //!
 //! A renewal is a linearizable read that leaves a trace. The leader and enough voters for a majority remember it in their
 //! [`Renewals`], each only while it is in the leader's term. So the same round trip confirms the leadership (thesis, 6.4), and the
-//! leader's commit index is a read index. A follower remembers a renewal before it asks, so among three voters it needs only the leader.
+//! leader names a read index. A follower remembers a renewal before it asks, so among three voters it needs only the leader.
 //!
 //! Every later leader hears of the renewal, because it [asks a majority](takeover) before it ends any lease. That is why an election
 //! does not have to give each lease its whole time again.
@@ -51,6 +51,8 @@ struct SentBatch {
     repeats_at: Instant,
     /// At the leader: the read index when it began.
     index: LogIndex,
+    /// At the leader: a later entry that a follower may have committed by then.
+    announced: LogIndex,
     /// At the leader: what was closed then. Later, the table may have forgotten a lease that has ended beyond `index`.
     closed: Vec<LeaseVersion>,
     witnesses: Vec<NodeId>,
@@ -254,6 +256,7 @@ impl RenewalProtocol {
             sent_at: step.now,
             repeats_at: step.now.after(step.settings.heartbeat_interval),
             index: step.standing.read_index.unwrap_or_default(),
+            announced: step.standing.announced,
             closed,
             witnesses,
         };
@@ -280,10 +283,13 @@ impl RenewalProtocol {
 
     /// Responds at the leader to a batch that a majority has witnessed.
     fn finish(&mut self, sent: SentBatch, step: &mut Step<'_>) {
-        let SentBatch { batch: Batch { origin, call, deadline }, index, closed, .. } = sent;
+        let SentBatch { batch: Batch { origin, call, deadline }, index, announced, closed, .. } = sent;
         match origin {
-            Origin::Clients(ids) => self.confirmed.push(Input::Confirmed { ids, deadline, index }),
+            Origin::Clients(ids) => self.confirmed.push(Input::Confirmed { ids, deadline, index, announced }),
             Origin::Follower { node, question: id } => {
+                if announced > index {
+                    self.confirmed.push(Input::Awaited { peer: node, index: announced });
+                }
                 let table = self.table.lock();
                 let AgePage { ages, counted, next_from } = table.ages(&call);
                 let horizon = table.horizon();
@@ -292,6 +298,7 @@ impl RenewalProtocol {
                     LeaseAnswer {
                         id,
                         index,
+                        announced,
                         closed,
                         ages,
                         counted,
@@ -360,7 +367,7 @@ impl RenewalProtocol {
     }
 
     fn on_leaders_answer(&mut self, mut batch: Batch, answer: LeaseAnswer, step: &mut Step<'_>) {
-        let LeaseAnswer { index, closed, ages, counted, next_from, horizon, .. } = answer;
+        let LeaseAnswer { index, announced, closed, ages, counted, next_from, horizon, .. } = answer;
         let mut table = self.table.lock();
         for lease in closed {
             table.close(lease);
@@ -373,7 +380,7 @@ impl RenewalProtocol {
             batch.call.all_from = next_from;
             self.start(batch, step);
         } else if let Origin::Clients(ids) = batch.origin {
-            self.confirmed.push(Input::Confirmed { ids, deadline: batch.deadline, index });
+            self.confirmed.push(Input::Confirmed { ids, deadline: batch.deadline, index, announced });
         }
     }
 }

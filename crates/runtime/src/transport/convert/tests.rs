@@ -80,14 +80,15 @@ fn every_message() -> Vec<Message> {
         Signal::Append(heartbeat).into(),
         Signal::AppendRejected { term, session, prev: at(10, 3), hint: at(8, 2) }.into(),
         Signal::AppendRejected { term, session, prev: at(10, 3), hint: at(0, 0) }.into(),
-        Signal::RoundEcho { term, session, round: 3, stickiness_ms: 300 }.into(),
+        Signal::RoundEcho { term, session, round: 3, stickiness_ms: 300, durable: LogIndex(7) }.into(),
+        Signal::Announce { term, index: LogIndex(11) }.into(),
         Signal::Forward {
             proposals: vec![(ProposalId(1), Bytes::from_static(b"x")), (ProposalId(2), Bytes::new())],
         }
         .into(),
         Signal::Forwarded { answers }.into(),
         Signal::ReadIndex { id: ReadId(u64::MAX) }.into(),
-        Signal::ReadIndexAt { id: ReadId(1), term, index: LogIndex(9) }.into(),
+        Signal::ReadIndexAt { id: ReadId(1), term, index: LogIndex(9), announced: LogIndex(11) }.into(),
         Signal::ReadIndexRefused { id: ReadId(1) }.into(),
         Signal::TimeoutNow { term }.into(),
         Signal::Removed { index: LogIndex(9) }.into(),
@@ -227,7 +228,7 @@ fn refuses_malformed_messages_of_other_kinds() {
     );
     let appended = proto::Appended { term: 1, session: 1, match_index: u64::MAX, round: 0, stickiness_ms: 0 };
     check(Body::Appended(appended), "index 18446744073709551615 is out of range");
-    let read = proto::ReadIndexAt { id: 1, term: 0, index: 1 };
+    let read = proto::ReadIndexAt { id: 1, term: 0, index: 1, announced: 0 };
     check(Body::ReadIndexAt(read), "term 0 is out of range");
     let command = vec![0; ENTRY_BYTES_MAX + 1].into();
     check(
@@ -272,6 +273,7 @@ fn lease_answer(term: Term) -> Message {
         id: ReadId(3),
         term,
         index: LogIndex(9),
+        announced: LogIndex(11),
         closed: vec![LEASE],
         ages: vec![kuberaft_raft::LeaseTime { lease: LEASE, time: age }],
         counted: vec![kuberaft_raft::LeaseTime { lease: LEASE, time: 3 * age }],
