@@ -110,13 +110,22 @@ mod tests {
             Plant::AnyQuestionConfirms,
             Plant::EarlierEchoConfirms,
             Plant::NoticeUnchecked,
+            Plant::ReadIgnoresAnnounced,
+            Plant::AnnouncedTakenForCommit,
+            Plant::AnnounceBeforeFlush,
+            Plant::FollowerCommitsEarlierTerm,
+            Plant::PairCommitsAmongFive,
+            Plant::EarlierEchoBounds,
             Plant::OutcomeDependsOnCache,
         ]
         .map(Planted::new);
         for planted in in_access.map(Planted::new).into_iter().chain(in_state).chain(plants.map(Planted::new))
         {
             // Any two of three voters are a quorum, so a follower's question needs no round there.
-            let needs_five = planted.is(Plant::AnyQuestionConfirms) || planted.is(Plant::EarlierEchoConfirms);
+            let needs_five =
+                [Plant::AnyQuestionConfirms, Plant::EarlierEchoConfirms, Plant::PairCommitsAmongFive]
+                    .into_iter()
+                    .any(|bug| planted.is(bug));
             let plan = |seed| RunPlan {
                 seed,
                 nodes: if needs_five { 5 } else { 3 },

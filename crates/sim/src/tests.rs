@@ -169,6 +169,7 @@ fn a_request_between_regions_takes_one_or_two_round_trips() {
     for members in [3, 5, 7] {
         let mut setup = Setup::calm(1, members);
         setup.network.delay_least = 50_000;
+        setup.level = Some(kuberaft_core::consensus::FEATURE_LEVEL);
         let mut cluster = Cluster::new(setup);
         cluster.run_to(Instant(20_000_000));
         let leader = cluster.leader().unwrap();
@@ -182,7 +183,7 @@ fn a_request_between_regions_takes_one_or_two_round_trips() {
                     matches!(cluster.clients.take_ending(token), Some(Ending::Answered(_)))
                 });
                 // A follower and its leader are a quorum of three.
-                let round_trips = if !is_write && members == 3 { 1 } else { round_trips };
+                let round_trips = if members == 3 { 1 } else { round_trips };
                 let expected = 100 * round_trips..100 * round_trips + 10;
                 assert!(
                     expected.contains(&took_ms.unwrap()),

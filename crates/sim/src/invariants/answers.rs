@@ -3,7 +3,7 @@
 //!
 //! That is linearizability, without a search. The log is an order of all writes, and a read belongs behind the last entry
 //! whose effect it shows. This order explains what clients saw if each answer is the model's, if nobody is answered from a
-//! place before one that a client knew when the question was asked, and if no command is in the log more often than
+//! place before one that any node had applied when the question was asked, and if no command is in the log more often than
 //! it was asked.
 
 use std::collections::BTreeMap;
@@ -34,8 +34,6 @@ pub(super) struct Replay {
     answers: BTreeMap<LogIndex, (u64, SubmitResult)>,
     /// How many more entries there may be of a command, by its digest.
     asked: BTreeMap<u64, u64>,
-    /// The last entry of whose effect a client knows.
-    known: LogIndex,
     told: usize,
     /// When the time of each lease last began.
     pub(super) lease_begins: BTreeMap<LeaseId, Instant>,
@@ -51,10 +49,10 @@ impl Invariants {
         }
     }
 
-    /// The last entry of whose effect any client knows.
+    /// The last entry that any node has applied. A client may know of it by a response, a watch or a stale read.
     #[must_use]
     pub fn known(&self) -> LogIndex {
-        self.replay.known
+        LogIndex(self.replay.revisions.len() as u64)
     }
 
     /// Answers that were checked.
@@ -208,7 +206,8 @@ impl Replay {
             },
         };
         if *at < earliest {
-            let what = format!("clients knew of entry {known}, and one is told of entry {at}: {call}");
+            let what =
+                format!("a node had applied entry {known}, and a client is told of entry {at}: {call}");
             return broken("linearizable", what);
         }
         let refusals = [answer, &expected].map(|result| match result {
@@ -225,7 +224,6 @@ impl Replay {
             let what = format!("the answer after entry {at} is {told:.1000}, not {expected:.1000}: {call}");
             return broken("whole transactions", what);
         }
-        self.known = self.known.max(*at);
         self.told += 1;
         Ok(())
     }

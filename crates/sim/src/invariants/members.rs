@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kuberaft_raft::{Configuration, IndexedConfigurations, Member};
+use kuberaft_raft::{Configuration, IndexedConfigurations, Member, Status};
 use kuberaft_types::{LogIndex, NodeId, Session, Term};
 
 use super::{CheckResult, Invariants, RoleName, broken};
@@ -101,13 +101,21 @@ impl Invariants {
         node: usize,
         index: LogIndex,
         mark: Mark,
-        term: Term,
+        status: &Status,
     ) -> CheckResult {
-        let this = &self.nodes[node];
+        let (this, term) = (&self.nodes[node], status.term);
         let holds = |id: NodeId| self.durable_of(id).is_some_and(|log| log.has(index, mark));
         // In one turn a commit comes before or behind a change of configurations.
         let in_force = [this.held, this.memory.last().index].map(|at| this.memory.configuration_at(at));
-        if in_force.iter().flatten().any(|(_, configuration)| configuration.has_quorum(holds)) {
+        // A follower decides by the voters for which the entry was announced, even if a change has reached it since.
+        let announced_for =
+            this.memory.configuration_at(status.commit_index).filter(|_| status.role != RoleName::Leader);
+        if in_force
+            .iter()
+            .flatten()
+            .chain(&announced_for)
+            .any(|(_, configuration)| configuration.has_quorum(holds))
+        {
             return Ok(());
         }
         let of = |voters: &BTreeMap<NodeId, Member>| {

@@ -12,6 +12,7 @@
 //! | acknowledged is durable | a promise is compared with the sender's disk as it is sent; an entry that is committed first is on a majority's disks; what a leader believes of a follower is on that one's |
 //! | apply ahead of the flush, the state stays behind the log | see `ahead` |
 //! | leaders commit by entries of their own term | the last entry that a leader commits in a turn |
+//! | so do followers, and an announcement is durable | see `follower_commit` |
 //! | bounds | jobs on their way to log and apply, appends on their way to a follower, writes that a leader has not committed |
 //! | one vote a term | votes that left a node, across its restarts |
 //! | monotonic | term, commit index, applied index |
@@ -28,6 +29,7 @@
 mod ahead;
 mod answers;
 mod copies;
+mod follower_commit;
 mod leases;
 mod members;
 mod pace;
@@ -83,6 +85,8 @@ struct NodeHistory {
     role: Option<RoleName>,
     term: Term,
     commit: LogIndex,
+    /// Its term when `commit` was last taken over.
+    commit_term: Term,
     applied: LogIndex,
     /// Last entry at the end of its last turn.
     held: LogIndex,
@@ -360,6 +364,7 @@ impl Invariants {
         let promise = match message {
             Message::Promise(promise) => promise,
             Message::Signal(Signal::TimeoutNow { term }) => return self.handing_over(node, to, *term),
+            Message::Signal(Signal::Announce { term, index }) => return self.announcing(node, *term, *index),
             Message::Signal(_) => return Ok(()),
         };
         let MarkedLog { marks, hard_state, .. } = &self.nodes[node].durable;
@@ -416,9 +421,10 @@ impl Invariants {
             );
             return broken("monotonic", what);
         }
-        let old = this.commit;
+        let (old, old_term) = (this.commit, this.commit_term);
         if !log_waits {
             this.commit = status.commit_index;
+            this.commit_term = status.term;
         }
         let became_leader = status.role == RoleName::Leader
             && (this.role != Some(RoleName::Leader) || this.term != status.term);
@@ -428,6 +434,7 @@ impl Invariants {
         }
         this.pace.note(local, this.memory.last().index, status, raft);
         if status.commit_index > old && !log_waits {
+            self.commits_first(node, status.commit_index, old_term)?;
             self.committing(node, old, status)?;
         }
         self.changing(node)?;
@@ -469,7 +476,7 @@ impl Invariants {
                 }
                 continue;
             }
-            self.is_held_by_quorum(node, index, mark, status.term)?;
+            self.is_held_by_quorum(node, index, mark, status)?;
             self.agreed.push(Agreed { mark, committed_in: status.term });
             self.agreeing(node, index)?;
         }
