@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use crate::faults::{Direction, StrikeKind};
 use crate::health::ClusterHealth;
 use crate::local::{LocalError, LocalNode, NodeProcess, STOP_TIMEOUT, reserve_port, secret_flags};
-use crate::relays::{RelayMode, Relays};
+use crate::relays::{RelayMode, RelaySpeed, Relays};
 use crate::target::{FaultError, FaultTarget};
 use crate::throttle::Throttle;
 use crate::under_tls::UnderTls;
@@ -139,13 +139,14 @@ struct DevMember {
 }
 
 impl DevCluster {
-    /// Starts so many nodes. `flags` are for the `serve` of each; if they turn TLS on for clients, `tls` is how nodes are
+    /// Starts so many nodes, `round_trip` apart. `flags` are for the `serve` of each; if they turn TLS on for clients, `tls` is how nodes are
     /// verified.
     ///
     /// # Errors
     /// No port, no process.
     pub async fn start(
         count: u8,
+        round_trip: Duration,
         folder: DataFolder,
         flags: Vec<OsString>,
         tls: Option<Connector>,
@@ -165,7 +166,8 @@ impl DevCluster {
             let host_of = Box::new(|_: &str| Some(Ipv4Addr::LOCALHOST.to_string()));
             reach = Arc::new(UnderTls::new(reach, tls, host_of));
         }
-        let relays = Relays::start(&peers).await.map_err(failed)?;
+        let speed = RelaySpeed { delay: round_trip / 2, bytes_per_second: None };
+        let relays = Relays::start(&peers, speed).await.map_err(failed)?;
         let directory = folder.path().to_owned();
         let member = |(name, client, peer): (String, (TcpSocket, SocketAddr), (TcpSocket, SocketAddr))| {
             let listed =

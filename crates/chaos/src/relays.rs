@@ -77,11 +77,11 @@ impl Relays {
     ///
     /// # Errors
     /// No port is free.
-    pub(crate) async fn start(members: &[(String, SocketAddr)]) -> io::Result<Self> {
+    pub(crate) async fn start(members: &[(String, SocketAddr)], speed: RelaySpeed) -> io::Result<Self> {
         let mut pairs = Vec::new();
         for (from, _) in members {
             for (to, address) in members.iter().filter(|(to, _)| to != from) {
-                let relay = Relay::start(*address, RelaySpeed::default()).await?;
+                let relay = Relay::start(*address, speed).await?;
                 pairs.push(Pair { from: from.clone(), to: to.clone(), relay });
             }
         }
@@ -284,7 +284,7 @@ mod tests {
         for name in ["a", "b", "c"] {
             members.push((name.to_owned(), echo().await));
         }
-        Relays::start(&members).await.unwrap()
+        Relays::start(&members, RelaySpeed::default()).await.unwrap()
     }
 
     async fn connect(relays: &Relays, from: &str, to: &str) -> TcpStream {

@@ -87,6 +87,10 @@ pub(super) struct StrikeFlags {
     )]
     nodes: Option<u8>,
 
+    /// Delay the links between the nodes, so that a round trip takes this long
+    #[arg(long, value_name = "DURATION", conflicts_with = "kube", help_heading = "Local cluster")]
+    round_trip: Option<Span>,
+
     /// New directory for data and logs, kept after the run [default: a temporary directory, kept on failure]
     #[arg(long, value_name = "DIR", conflicts_with = "kube", help_heading = "Local cluster")]
     dir: Option<PathBuf>,
@@ -226,7 +230,8 @@ async fn on_dev(args: &StrikeFlags, plan: &FaultPlan, signals: &mut StopSignals)
     let count = args.nodes.unwrap_or(NODES_DEFAULT);
     note!("starting {count} {}", if count == 1 { "node" } else { "nodes" });
     let tls = has_client_tls(&args.serve).then(|| args.tls.connector()).transpose()?;
-    let mut cluster = DevCluster::start(count, folder, args.serve.clone(), tls).await?;
+    let round_trip = args.round_trip.map_or(Duration::ZERO, |span| span.0);
+    let mut cluster = DevCluster::start(count, round_trip, folder, args.serve.clone(), tls).await?;
     let done = strike(
         args,
         plan,
