@@ -224,12 +224,15 @@ impl AccessOps {
         deadline: Instant,
     ) -> Identified {
         let replica = self.local.handle()?;
+        // The check takes long enough for the new password to be applied meanwhile.
+        let before = replica.access().access_index();
         let mut verified = self.verify_password(permit, name, password, deadline).await;
-        if verified.is_err() && self.local.has_quorum() {
-            let before = replica.access().access_index();
-            if self.local.read_barrier(deadline).await.is_ok() && replica.access().access_index() != before {
-                verified = self.verify_password(permit, name, password, deadline).await;
-            }
+        if verified.is_err()
+            && self.local.has_quorum()
+            && self.local.read_barrier(deadline).await.is_ok()
+            && replica.access().access_index() != before
+        {
+            verified = self.verify_password(permit, name, password, deadline).await;
         }
         let login = Some(LoginStamp::of_password(verified?));
         Ok((Principal::User { name: name.into(), login }, AuthMethod::Password))
