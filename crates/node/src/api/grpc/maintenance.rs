@@ -157,12 +157,11 @@ impl Call {
     }
 
     pub(super) async fn hash_kv(&self, request: HashKvRequest) -> Result<HashKvResponse, Status> {
+        let asked = Revision(u64::try_from(request.revision).unwrap_or(0));
+        self.service.local.catch_up_to(asked, self.deadline()).await?;
         let view = self.service.local.loaded_store(self.deadline()).await?.view();
         let (now, compacted) = (view.revision(), view.compact_revision());
-        let (at, named) = match u64::try_from(request.revision) {
-            Ok(0) | Err(_) => (now, false),
-            Ok(at) => (Revision(at), true),
-        };
+        let (at, named) = if asked == Revision(0) { (now, false) } else { (asked, true) };
         if at > now {
             return Err(RequestError::from(RevisionError::Future).into());
         }

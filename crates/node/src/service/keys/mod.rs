@@ -244,7 +244,7 @@ impl KeyOps {
         self.trace_txn(permit, txn);
         let _held = self.charges.hold_txn(permit, txn)?;
         if consistency == Consistency::Stale {
-            self.local.prepare_stale_read(latest_revision(txn), deadline).await;
+            self.local.prepare_stale_read(latest_revision(txn), deadline).await?;
         }
         let view = self
             .access
@@ -378,7 +378,7 @@ impl KeyOps {
         self.validate_key(&key)?;
         let keys = Keys::One(key);
         if consistency == Consistency::Stale {
-            self.local.prepare_stale_read(at.unwrap_or(Revision(0)), deadline).await;
+            self.local.prepare_stale_read(at.unwrap_or(Revision(0)), deadline).await?;
         }
         // The guard makes apply wait, so nothing happens under it but sharing the row.
         let is_timeless = at.is_some_and(|at| at != Revision(0));
@@ -403,7 +403,7 @@ impl KeyOps {
         deadline: Instant,
     ) -> Result<(RangeResult, Revision), RequestError> {
         if consistency == Consistency::Stale {
-            self.local.prepare_stale_read(request.at, deadline).await;
+            self.local.prepare_stale_read(request.at, deadline).await?;
         }
         let view = {
             let is_timeless = self.following.is_timeless(request);

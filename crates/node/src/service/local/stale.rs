@@ -10,6 +10,7 @@ use kuberaft_types::Revision;
 use tokio::time::Instant;
 
 use super::LocalReplica;
+use crate::service::RequestError;
 use crate::service::time::left;
 
 /// A stale read must not depend on the leader, so it goes on after this time.
@@ -17,16 +18,28 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl LocalReplica {
     /// Comes before a stale read, which names revisions up to `at`.
-    pub(in crate::service) async fn prepare_stale_read(&self, at: Revision, deadline: Instant) {
-        let Ok(replica) = self.handle() else { return };
+    pub(in crate::service) async fn prepare_stale_read(
+        &self,
+        at: Revision,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
         let is_first = self.state.stale_readers.note_read();
         // The boxes keep the future of each read small.
-        if at > Revision(0) && at > replica.summary().revision && self.has_quorum() {
-            // Another member may have named that revision. If the leader does not respond, the read finds it in the future.
-            let _ = Box::pin(self.read_barrier(deadline)).await;
-        } else if is_first {
+        if is_first {
             Box::pin(self.catch_up_briefly(deadline)).await;
         }
+        self.catch_up_to(at, deadline).await
+    }
+
+    /// Catches up if this member lacks a revision that a client names. Another member may have it, even if this one leads.
+    ///
+    /// # Errors
+    /// No quorum responds. Nobody can then tell whether the revision is in the future.
+    pub(crate) async fn catch_up_to(&self, at: Revision, deadline: Instant) -> Result<(), RequestError> {
+        if at > Revision(0) && self.handle().is_ok_and(|replica| at > replica.summary().revision) {
+            Box::pin(self.read_barrier(deadline)).await?;
+        }
+        Ok(())
     }
 
     pub(in crate::service) async fn catch_up_briefly(&self, deadline: Instant) {

@@ -287,6 +287,24 @@ async fn only_stale_reads_do_without_the_leader() {
 }
 
 #[tokio::test]
+async fn only_a_member_that_has_caught_up_calls_a_revision_future() {
+    let server = TestServer::start().await;
+    server.get("/set?key=a&value=1").await;
+    let reads = ["/v1/kv/a?consistency=stale&revision=9", "/v1/kv?prefix=a&consistency=stale&revision=9"];
+    for target in reads {
+        assert_eq!(server.get(target).await.code(400), "bad_request");
+    }
+    server.replica.refuse(Some(Refusal::not_applied(RefusalReason::NoLeader)));
+    for has_quorum in [true, false] {
+        server.replica.status.write().has_quorum = has_quorum;
+        for target in reads {
+            assert_eq!(server.get(target).await.code(503), "no_leader");
+        }
+        assert_eq!(server.get("/v1/kv/a?consistency=stale&revision=2").await.text(), "1");
+    }
+}
+
+#[tokio::test]
 async fn a_request_may_shorten_its_deadline_but_not_lengthen_it() {
     let server = TestServer::start().await;
     let timeout = || *server.replica.timeout.lock();
