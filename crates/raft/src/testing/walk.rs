@@ -89,7 +89,7 @@ impl Walk {
             trailing_entries: up_to(10) as u64 - 1,
             transfer_log_entries_max: up_to(20) as u64,
             lease_reads: check_quorum && seed % 2 == 1,
-            follower_commit_level: (seed % 5 > 0).then_some(FeatureLevel(0)),
+            follower_commit_level: (!seed.is_multiple_of(5)).then_some(FeatureLevel(0)),
             ..Settings::default()
         };
         let mut cluster = TestCluster::new(settings, seed, is_traced);
