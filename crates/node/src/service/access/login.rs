@@ -196,7 +196,7 @@ impl AccessOps {
     }
 
     /// Refuses a JWT of an auth revision that this cluster has not reached, if a member has issued it or the cluster was restored.
-    /// Only the leader knows the latest revision.
+    /// Another member may be ahead of this one, so it catches up before a refusal.
     async fn check_issued_here(
         &self,
         login: &Login,

@@ -1,4 +1,4 @@
-//! Keeps what a follower serves by itself as fresh as it is in etcd, whose leader announces every commit.
+//! Keeps what a follower serves by itself as fresh as it is in etcd, whose leader tells it of every commit.
 //!
 //! Here the leader does so only for a follower that has watchers or recent stale reads. So the first of those catches up.
 
