@@ -5,7 +5,7 @@ import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 
 /** The usual longest time between the clicks of a double-click. It also covers a double tap, which counts no clicks. */
-const DOUBLE_CLICK_MS = 500;
+export const DOUBLE_CLICK_MS = 500;
 
 /** Never give it the focus, or a repeated Enter would press it. */
 export function ConfirmButton({ name, onConfirm }: { name: string; onConfirm: () => void }): JSX.Element {

@@ -1,7 +1,7 @@
 // The Keys view: folders, values and the editor.
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { assertFits, browser, button, close, hasFocus, inEveryLook, open, rewriteStatus, row, visit } from './browser.mjs';
+import { assertFits, assertInView, browser, button, close, hasFocus, inEveryLook, open, rewriteStatus, row, visit } from './browser.mjs';
 import { Cluster, until } from './cluster.mjs';
 
 describe('keys', () => {
@@ -177,19 +177,19 @@ describe('keys', () => {
     await page.getByLabel('New value').fill('mine');
     await put('contested', 'theirs');
     await page.locator('pre').filter({ hasText: 'theirs' }).waitFor();
-    const statusOf = async (act) => (await Promise.all([page.waitForResponse((response) => response.request().method() === 'PUT'), act()]))[0].status();
-    assert.equal(await statusOf(() => button(page, 'Save').dblclick()), 412);
+    const isApplied = async (act) => (await (await Promise.all([page.waitForResponse('**/v1/txn'), act()]))[0].json()).succeeded;
+    assert.equal(await isApplied(() => button(page, 'Save').dblclick()), false);
     await button(page, 'Overwrite').click({ trial: true });
     await hasFocus(button(page, 'Save'));
-    assert.equal(await statusOf(() => page.keyboard.press('Enter')), 412);
+    assert.equal(await isApplied(() => page.keyboard.press('Enter')), false);
     await inEveryLook(page, 'conflict');
     await button(page, 'Overwrite').dispatchEvent('click', { detail: 2 });
     assert.equal(await stored('contested'), 'theirs');
 
     const { revision } = await (await fetch(address('contested'), { method: 'PUT', body: 'later' })).json();
-    assert.equal(await statusOf(() => button(page, 'Overwrite').click()), 412);
+    assert.equal(await isApplied(() => button(page, 'Overwrite').click()), false);
     await page.getByText(`Replace their revision ${revision} `).waitFor();
-    assert.equal(await statusOf(() => button(page, 'Overwrite').click()), 200);
+    assert.equal(await isApplied(() => button(page, 'Overwrite').click()), true);
     assert.equal(await stored('contested'), 'mine');
     await close(page);
   });
@@ -210,7 +210,7 @@ describe('keys', () => {
     await button(page, 'Yes, delete').dispatchEvent('click', { detail: 2 });
     await assertFits(page, 'delete');
     await button(page, 'Cancel').click();
-    assert.ok(!methods.includes('DELETE'));
+    assert.deepEqual(methods.filter((method) => method !== 'GET'), []);
     await close(page);
   });
 
@@ -314,6 +314,71 @@ describe('keys', () => {
     await button(page, 'Edit').waitFor();
     await assertFits(page, 'long-key');
     await close(page);
+  });
+
+  test('a key of 4 KB leaves its value on the screen', async () => {
+    const key = 'ö'.repeat(2_048);
+    await put(key, 'in view');
+    const page = await open(url, `keys?key=${encodeURIComponent(key)}`);
+    await page.locator('pre', { hasText: 'in view' }).waitFor();
+    await assertInView(page.locator('pre'));
+    assert.equal(await edit(page, key, () => page.getByLabel('New value').fill('saved')), 'saved');
+    await page.getByText('History').click();
+    await page.locator('.history').getByText('in view').waitFor();
+    await inEveryLook(page, 'key-of-4-kb');
+    await fetch(address(key), { method: 'DELETE' });
+    await close(page);
+  });
+
+  test('the keys . and .. are created, edited and deleted', async () => {
+    const valueOf = async (key) => (await (await fetch(`${url}/v1/kv?prefix=.`)).json()).keys.find((entry) => entry.key === key)?.value;
+    const page = await open(url, 'keys');
+    for (const key of ['.', '..']) {
+      await page.getByLabel('Key', { exact: true }).fill(key);
+      await page.getByLabel('Value', { exact: true }).fill('first');
+      await button(page, 'Create').click();
+      await button(page, 'Edit').click();
+      await page.getByLabel('New value').fill('second');
+      await button(page, 'Save').click();
+      await page.locator('pre', { hasText: 'second' }).waitFor();
+      assert.equal(await valueOf(key), 'second');
+      await button(page, 'Delete').click();
+      await button(page, 'Yes, delete').click();
+      await page.getByText('Deleted.').waitFor();
+      assert.equal(await valueOf(key), undefined);
+    }
+    await close(page);
+  });
+
+  test('typing in Prefix narrows the open folder, whatever the bytes of its name', async () => {
+    const page = await open(url, 'keys');
+    for (const folder of ['typed/%FF/', 'typed/%0A/']) {
+      for (const name of ['%C3%B6l', 'other']) await fetch(`${url}/v1/kv/${folder}${name}`, { method: 'PUT', body: '' });
+      await page.goto(`${url}/ui#keys?prefix=${folder}`);
+      await row(page, 'other').waitFor();
+      await page.getByLabel('Prefix').press('End');
+      await page.keyboard.type('öl');
+      await page.getByText(/^1 key, /).waitFor();
+      await row(page, 'öl').waitFor();
+      for (const key of ['Backspace', 'Backspace']) await page.keyboard.press(key);
+      await row(page, 'other').waitFor();
+    }
+    await close(page);
+  });
+
+  test('“Saved” goes when someone else writes or deletes the key, whichever folder is open', async () => {
+    for (const prefix of ['mine/', 'elsewhere/']) {
+      await put('mine/key', 'first');
+      const page = await open(url, `keys?key=mine/key&prefix=${prefix}`);
+      for (const method of ['PUT', 'DELETE']) {
+        await edit(page, 'mine/key', (keyboard) => keyboard.type('x'));
+        await page.getByText('Saved at revision').waitFor();
+        await fetch(address('mine/key'), { method });
+        await page.getByText('Saved at revision').waitFor({ state: 'detached' });
+      }
+      await page.getByText('This key does not exist.').waitFor();
+      await close(page);
+    }
   });
 
   test('hostile keys, folders and values are text', async () => {

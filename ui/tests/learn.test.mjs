@@ -1,7 +1,7 @@
 // The Learn view.
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { assertInView, assertStripsAreLegible, button, close, inEveryLook, open } from './browser.mjs';
+import { assertInView, assertStripsAreLegible, button, close, hasFocus, inEveryLook, open } from './browser.mjs';
 import { Cluster, until } from './cluster.mjs';
 
 /** Runs in the page: goes through all steps, and returns what each shows. */
@@ -116,6 +116,62 @@ describe('learn', () => {
     }
     await page.getByLabel('Show every message').click();
     await steps.nth(50).waitFor();
+    await close(page);
+  });
+
+  test('a node is drawn as down from its stop to its restart, and at no other step', async () => {
+    let restarts = 0;
+    for (const { name, about } of scenarios) {
+      const page = await open(url, `learn?lesson=${name}`, { reducedMotion: 'reduce' });
+      await page.getByText(about).waitFor();
+      for (const { sentence, parts } of await page.evaluate(stepThrough)) {
+        const isDown = (node) => parts.some((part) => part.startsWith(`${node}: down`));
+        const [, subject, verb] = /^(n\d) (\w+)/.exec(sentence) ?? [];
+        if (subject) assert.equal(isDown(subject), ['crashes', 'stops', 'loses'].includes(verb), `${name}: ${sentence}`);
+        if (verb === 'restarts') restarts += 1;
+      }
+      await close(page);
+    }
+    assert.equal(restarts, 3);
+  });
+
+  test('the step and the focus survive “Show every message”, a link and the next lesson', async () => {
+    const page = await open(url, 'learn?lesson=replicate-log-1');
+    await page.getByText(scenarios.find(({ name }) => name === 'replicate-log-1').about).waitFor();
+    await page.getByRole('slider').fill('6');
+    await page.getByText('Step 7 of').waitFor();
+    const sentence = await page.locator('.caption').innerText();
+    const showsAll = page.getByLabel('Show every message');
+    for (const address of [/&all&step=\d+$/, /log-1&step=7$/]) {
+      await showsAll.press('Space');
+      await page.waitForURL(address);
+      await hasFocus(showsAll);
+      await page.locator('.caption', { hasText: sentence }).waitFor();
+    }
+    await button(page, 'Next').click();
+    await page.waitForURL(/&step=8$/);
+    const shared = await open(url, page.url().split('#')[1]);
+    await shared.getByText('Step 8 of').waitFor();
+    await shared.locator('.caption', { hasText: await page.locator('.caption').innerText() }).waitFor();
+    await close(shared);
+
+    await page.getByRole('slider').press('End');
+    await button(page, 'Next lesson').press('Enter');
+    await page.getByText(scenarios.find(({ name }) => name === 'election-3').about).waitFor();
+    await page.getByText('Step 1 of').waitFor();
+    await hasFocus(button(page, 'Next'));
+    await page.keyboard.press('Enter');
+    await button(page, 'Back').press('Enter');
+    await page.getByText('Step 1 of').waitFor();
+    await hasFocus(button(page, 'Back'));
+    await close(page);
+  });
+
+  test('the playground gives the core’s reason for a rejection', async () => {
+    const page = await open(url, 'playground?actions=422448.cut.2,422449.write.2.lone,922450.restore.2&at=941900');
+    await page.getByLabel('Explain every message').check();
+    await page.locator('.happenings').getByText('n3 rejects the AppendEntries from n2 because n2 has an older term').first().waitFor();
+    assert.equal(await page.getByText('because it lacks').count(), 0);
     await close(page);
   });
 

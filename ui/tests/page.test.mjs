@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { after, before, describe, test } from 'node:test';
 import { assertFits, assertStripsAreLegible, browser, button, close, hasFocus, inEveryLook, open, region, rewriteStatus, row, says, visit } from './browser.mjs';
-import { Cluster, certificate, status, until } from './cluster.mjs';
+import { Cluster, certificate, pause, status, until } from './cluster.mjs';
 
 describe('three nodes of kuberaft dev', () => {
   let dev;
@@ -144,7 +144,8 @@ describe('three nodes of kuberaft dev', () => {
 
 describe('five nodes of kuberaft dev', () => {
   let dev;
-  before(async () => { dev = await Cluster.start(5); });
+  // Long enough that a busy machine causes no election of its own.
+  before(async () => { dev = await Cluster.start(5, ['--election-timeout=3s']); });
   after(() => dev?.stop());
 
   test('all five are seen through the forwarded port of one', async () => {
@@ -155,6 +156,66 @@ describe('five nodes of kuberaft dev', () => {
     await page.locator('.disc.follower').nth(3).waitFor();
     assert.equal(await page.locator('.disc.follower').count(), 4);
     await inEveryLook(page, 'five');
+    await close(page);
+  });
+
+  test('every write is drawn to each follower, and reads look like heartbeats', async () => {
+    const leader = dev.firstLeader;
+    const follower = dev.nodes.find((node) => node !== leader);
+    const page = await open(follower.url, 'cluster');
+    await page.locator('.disc.follower').nth(3).waitFor();
+    // A dot is counted when it is made, because a busy browser may skip the pictures that have it.
+    await page.evaluate(() => {
+      const create = document.createElement.bind(document);
+      globalThis.spans = [];
+      document.createElement = (name) => {
+        const element = create(name);
+        if (name === 'span') globalThis.spans.push(element);
+        return element;
+      };
+    });
+    const dots = (selector) => page.evaluate((wanted) => globalThis.spans.filter((span) => span.matches(wanted)).length, selector);
+    await until('a read is drawn', async () => (await fetch(`${follower.url}/v1/kv/none`)) && dots('.dot[title=ReadIndexAt]'));
+    assert.equal(await dots('.dot[title^=ReadIndex]:not(.beat)'), 0);
+    for (let writes = 1; writes <= 6; writes++) {
+      await fetch(`${leader.url}/v1/kv/drawn`, { method: 'PUT', body: `${writes}` });
+      await until(`write ${writes} is drawn to four followers`, async () => (await dots('.dot[title=AppendEntries]')) >= 4 * writes, 20_000);
+      await page.locator('.dot[title=AppendEntries]').first().waitFor({ state: 'detached' });
+      await pause(300);
+    }
+    const reads = await dots('.dot[title=ReadIndexAt]');
+    await until('more reads are drawn', async () => (await fetch(`${follower.url}/v1/kv/none`)) && (await dots('.dot[title=ReadIndexAt]')) > reads + 2);
+    const lines = await page.locator('.messages li').allInnerTexts();
+    assert.deepEqual(lines.filter((line) => !/Append/.test(line)), []);
+    assert.ok(lines.filter((line) => line.includes('AppendEntries')).length >= 4, lines.join('\n'));
+    await assertFits(page, 'five-after-a-write');
+    await close(page);
+  });
+
+  test('a double-click, a double tap or a held key runs an action once', async () => {
+    const page = await open(dev.url, 'learn');
+    const changes = [];
+    page.on('request', (request) => request.method() !== 'GET' && changes.push(request.method()));
+    // The second press comes after the response, and counts no clicks, as on a touch screen.
+    await page.route('**/v1/leader/transfer', (route) => route.fulfill({ json: {} }));
+    await button(page, 'Transfer leadership').click({ trial: true });
+    await page.clock.install();
+    await page.clock.pauseAt(Date.now() + 1_000);
+    await button(page, 'Transfer leadership').dispatchEvent('click', { detail: 1 });
+    await page.getByText('Done.').waitFor();
+    await button(page, 'Transfer leadership').dispatchEvent('click', { detail: 1 });
+    await page.clock.resume();
+    await button(page, 'Transfer leadership').dispatchEvent('click', { detail: 2 });
+    const repeat = (element) => element.dispatchEvent(new KeyboardEvent('keydown', { key: 'Enter', repeat: true, cancelable: true }));
+    assert.equal(await button(page, 'Transfer leadership').evaluate(repeat), false);
+
+    await visit(page, 'Members');
+    const { name } = dev.nodes.findLast((node) => node.name !== dev.firstLeader.name);
+    await button(page.getByRole('row', { name: new RegExp(`^${name} `) }), 'Remove').dblclick();
+    await page.getByLabel(`Type ${name} to confirm`).fill(name);
+    await button(page.getByRole('dialog'), 'Remove').dblclick();
+    await page.getByText('Remove: done.').waitFor();
+    assert.deepEqual(changes, ['POST', 'DELETE']);
     await close(page);
   });
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { assertFits, assertInView, button, close, inEveryLook, open, region, says, visit } from './browser.mjs';
-import { Cluster, printed, status, until } from './cluster.mjs';
+import { Cluster, pause, printed, status, until } from './cluster.mjs';
 
 const LAPTOP = { width: 1366, height: 657 };
 
@@ -129,6 +129,42 @@ describe('the elections of three members', () => {
     assert.deepEqual(steps.map(({ roles }) => roles[old.name]), steps.map(() => 'unreachable'));
     const handOver = (await recordOf(here)).findLast((one) => one.cause === 'hand_over');
     assert.deepEqual((await replayed(page, handOver)).filter(({ sentence }) => /pre-/.test(sentence)), []);
+  });
+
+  test('a member that was paused has each of its events listed once', async () => {
+    const leader = await leaderNow();
+    const paused = cluster.nodes.find((node) => node !== here && node !== leader) ?? cluster.nodes.find((node) => node !== here);
+    const events = page.locator('.happenings li', { hasText: `Node ${paused.name} became` });
+    await events.first().waitFor();
+    const count = async (text) => (await events.allInnerTexts()).filter((line) => line === text).length;
+    const latest = await events.first().innerText();
+    const times = await count(latest);
+    cluster.kill(paused, 'SIGSTOP');
+    await visit(page, 'Members');
+    await page.getByRole('row', { name: /not responding/ }).waitFor();
+    // The node gives up on a member's reports after two seconds, and then asks for all of them again.
+    await pause(2_500);
+    cluster.kill(paused, 'SIGCONT');
+    await page.getByRole('row', { name: /not (responding|reporting)/ }).waitFor({ state: 'detached' });
+    await visit(page, 'Timeline');
+    await awaitSameRows(page, here);
+    assert.equal(await count(latest), times);
+  });
+
+  test('the list is polled again at once after a request that met a paused node', async () => {
+    const own = await open(here.url, 'timeline', { prepare: (fresh) => fresh.clock.install() });
+    await own.locator('.elections tbody tr').first().waitFor();
+    const held = Promise.withResolvers();
+    await own.route('**/v1/elections', (route) => held.resolve(route), { times: 1 });
+    const route = await held.promise;
+    // The request takes an hour by the browser's clock. A pause in proportion would outlast the test.
+    await own.clock.fastForward(3_600_000);
+    await route.continue().catch(() => {});
+    const leader = await leaderNow();
+    const { term } = await status(leader.url);
+    await fetch(`${leader.url}/v1/leader/transfer`, { method: 'POST' });
+    await own.getByRole('button', { name: `Term ${term + 1}:` }).waitFor();
+    await close(own);
   });
 
   test('the list, the bars and the crash survive a restart of all members', async () => {

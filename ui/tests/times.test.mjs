@@ -28,20 +28,23 @@ describe('times of revisions', () => {
     const revisions = [];
     for (const value of ['red', 'green', 'blue']) revisions.unshift(await put('color', value));
     const page = await openHistory('color');
-    await page.locator('#key time').nth(2).waitFor();
-    assert.deepEqual(await titles(page), await Promise.all(revisions.map(timeOf)));
+    await page.locator('#key time').nth(3).waitFor();
+    assert.deepEqual(await titles(page), await Promise.all([revisions[0], ...revisions].map(timeOf)));
     await inEveryLook(page, 'times');
     await close(page);
   });
 
-  test('a time is local, and is left out if it is unknown or the member is older', async () => {
+  test('a time is local, and is left out if it is unknown or cannot be read', async () => {
     const unknown = await put('size', 'small');
     const known = await put('size', 'large');
     const times = new Map([[unknown, null], [known, '2026-01-31T23:00:00.123456Z']]);
-    const prepare = (page) => page.route('**/v1/revision?*', (route) => {
-      const revision = Number(new URL(route.request().url()).searchParams.get('revision'));
-      return route.fulfill(times.has(revision) ? { json: { revision, time: times.get(revision) } } : { status: 404 });
-    });
+    const prepare = async (page) => {
+      await page.route('**/v1/revision?*', (route) => {
+        const revision = Number(new URL(route.request().url()).searchParams.get('revision'));
+        return route.fulfill(times.has(revision) ? { json: { revision, time: times.get(revision) } } : { status: 404 });
+      });
+      await page.route('**/v1/history?*', async (route) => route.fulfill({ json: { ...(await (await fetch(route.request().url())).json()), times: {} } }));
+    };
     const page = await openHistory('size', { prepare, timezoneId: 'Asia/Kolkata' });
     assert.equal(await page.locator('#key time').textContent(), '1 Feb 2026, 04:30:00');
     assert.equal(await page.locator('#key time').getAttribute('datetime'), '2026-01-31T23:00:00.123Z');
@@ -51,7 +54,7 @@ describe('times of revisions', () => {
     const newest = await put('size', 'huge');
     await notFound;
     await page.getByText(`Revision ${newest} · version 3`).waitFor();
-    assert.equal(await page.locator('.history li').last().textContent(), `Revision ${unknown} small`);
+    assert.equal(await page.locator('.history li').last().textContent(), `Revision ${unknown} · 5 B small`);
     assert.equal(await page.locator('#key').getByRole('alert').count(), 0);
     await close(page);
   });

@@ -142,7 +142,7 @@ pub use self::interface::event::{
 pub use self::interface::message::{
     Append, ForwardAnswer, Message, MessageSize, MessageSummary, Promise, Signal, VoteRequest,
 };
-pub use self::interface::observation::{Observation, RoleName, VoteAnswer};
+pub use self::interface::observation::{Observation, RejectionReason, RoleName, VoteAnswer};
 pub use self::interface::settings::{Settings, SettingsError};
 pub use self::interface::snapshot::Snapshot;
 pub use self::interface::status::{LatestTerms, PeerStatus, Status};

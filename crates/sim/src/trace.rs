@@ -270,6 +270,7 @@ impl fmt::Display for DisplayObservation<'_> {
                 let what = if *pre_vote { "pre-vote" } else { "vote" };
                 write!(f, "on the {what} for n{}, term {term}: {answer:?}", to.0)
             }
+            Observation::AppendRejected { from, reason } => write!(f, "rejects n{}: {reason:?}", from.0),
             Observation::PeerFound { peer } => write!(f, "hears n{} again", peer.0),
             Observation::PeerLost { peer } => write!(f, "no longer hears n{}", peer.0),
             Observation::PeerRoundTrip { peer, micros } => {

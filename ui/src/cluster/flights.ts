@@ -16,8 +16,8 @@ const FLIGHT_MS = 650;
 const STEP_MS = 100;
 /** Least time between two messages of one kind that are shown of one link: heartbeats are a pulse, not a stream. */
 const PAUSE_MS: Record<Tone, number> = { beat: 400, ask: 150, yes: 150, no: 50 };
-/** More than that would be a blur. */
-const FLIGHTS_MAX = 30;
+/** More heartbeats would be a blur. Other messages are limited only by `PAUSE_MS`, so that none is dropped for a heartbeat. */
+const BEATS_MAX = 30;
 
 const stands = matchMedia('(prefers-reduced-motion: reduce)');
 
@@ -27,7 +27,7 @@ export class Flights {
   #layer: HTMLElement | null = null;
   /** When each link last showed a message of each kind. */
   #shown = new Map<string, number>();
-  #flying = new Set<{ dot: HTMLElement; from: Point; to: Point; begun: number }>();
+  #flying = new Set<{ dot: HTMLElement; tone: Tone; from: Point; to: Point; begun: number }>();
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   /** Where to draw, the ring's size; null once that is gone. */
@@ -37,14 +37,15 @@ export class Flights {
 
   send(from: Point, to: Point, tone: Tone, label: string): void {
     const layer = this.#layer;
-    if (!layer || document.hidden || this.#flying.size >= FLIGHTS_MAX) return;
+    if (!layer || document.hidden) return;
+    if (tone === 'beat' && [...this.#flying].filter((flight) => flight.tone === 'beat').length >= BEATS_MAX) return;
     const [link, now] = [`${tone} ${place(from)} ${place(to)}`, performance.now()];
     if (now - (this.#shown.get(link) ?? -Infinity) < PAUSE_MS[tone]) return;
     this.#shown.set(link, now);
     const dot = document.createElement('span');
     dot.className = `dot ${tone}`;
     dot.title = label;
-    this.#flying.add({ dot, from, to, begun: now });
+    this.#flying.add({ dot, tone, from, to, begun: now });
     if (this.#timer === undefined) this.#timer = atTick(STEP_MS, () => this.#step());
   }
 

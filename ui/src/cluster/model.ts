@@ -53,6 +53,9 @@ export function take(model: Model, report: Report, now: number): Model {
     return { ...model, members: new Map(model.members).set(id, { ...before, silent }) };
   }
   const happening = { ...(report as Observed & From), at: report.time_ms + before.behindMs };
+  // A member sends the events that it has kept again after each reconnect. It numbers them anew after a restart.
+  const isRepeated = model.happenings.some((one) => one.id === happening.id && one.time_ms === happening.time_ms && one.name === happening.name);
+  if (isRepeated) return model;
   const happenings = [...model.happenings, happening];
   if (happening.at < (model.happenings.at(-1)?.at ?? 0)) happenings.sort((a, b) => a.at - b.at);
   return { ...model, happenings: happenings.slice(-HAPPENINGS_MAX) };

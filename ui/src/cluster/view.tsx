@@ -8,7 +8,7 @@ import { isDown, memberHas, problemLabel } from '../health/findings';
 import { seesEverything } from '../login/session';
 import { Entries } from './entries';
 import { isConnected, model, onSent } from './feed';
-import { Flights, toneOf } from './flights';
+import { Flights, type Tone, toneOf } from './flights';
 import { type Member, type Model, leaderOf, listed, nameOf } from './model';
 import { type Disc, type Edge, Ring, restartTimer, way } from './ring';
 import { Strips } from './strip';
@@ -35,7 +35,7 @@ export function ClusterView() {
         <h2 id="members-now">Members</h2>
         <Ring discs={members.map((member) => disc(known, member))} edges={isConnected.value ? edges(known, members) : []} flights={flights} heightRem={25} label="The members as a ring. The Members view has the same in a table." />
         <p class="legend soft">
-          <span><span class="dot-sample beat" /> heartbeat</span> <span><span class="dot-sample ask" /> request</span>{' '}
+          <span><span class="dot-sample beat" /> heartbeat or read</span> <span><span class="dot-sample ask" /> request</span>{' '}
           <span><span class="dot-sample yes" /> accepted</span> <span><span class="dot-sample no" /> rejected</span>{' '}
           <span>The arc around a follower is its election timer.</span>
         </p>
@@ -93,16 +93,24 @@ function edges(known: Model, members: Member[]): Edge[] {
   return found;
 }
 
+/** Members' probes and the web UI read all the time, and leases are renewed, so an idle cluster sends these too. */
+const BACKGROUND = new Set(['ReadIndex', 'ReadIndexAt', 'LeaseQuestion', 'LeaseAnswer']);
+
+const liveToneOf = ({ message }: Sent): Tone => (BACKGROUND.has(message) ? 'beat' : toneOf(message));
+
 function fly(flights: Flights, from: string, sent: Sent): void {
   const members = listed(model.peek());
   const [a, b] = [from, sent.to].map((id) => members.findIndex((member) => member.id === id));
   if (a === undefined || b === undefined || a < 0 || b < 0) return;
-  flights.send(...way(members.length, a, b), toneOf(sent.message), sent.message);
+  flights.send(...way(members.length, a, b), liveToneOf(sent), sent.message);
   // A follower that has waited for long does not hear what is sent to it.
   const status = members[b]!.status;
   const hears = status && (status.leader_silent_ms ?? Infinity) < status.election_timeout_ms / 2;
   if (hears && /^(Heartbeat|AppendEntries)$/.test(sent.message)) restartTimer(sent.to);
 }
+
+/** Enough for a write that a follower of five members forwards. */
+const LINES_MAX = 10;
 
 /** The latest messages in words; heartbeats are too many. */
 function Messages() {
@@ -111,7 +119,7 @@ function Messages() {
     let id = 0;
     let latest: typeof lines.value = [];
     const stop = onSent((from, sent) => {
-      if (toneOf(sent.message) !== 'beat') latest = [{ id: ++id, from, sent }, ...latest].slice(0, 6);
+      if (liveToneOf(sent) !== 'beat') latest = [{ id: ++id, from, sent }, ...latest].slice(0, LINES_MAX);
     });
     // Nobody reads a hundred lines a second.
     const timer = setInterval(() => { lines.value = latest; }, 500);
@@ -124,8 +132,8 @@ function Messages() {
     <section aria-labelledby="messages">
       <h2 id="messages">Messages</h2>
       <ul class="messages">
-        {lines.value.map(({ id, from, sent }) => <li key={id} class={toneOf(sent.message)}>{inWords(from, sent)}</li>)}
-        {lines.value.length === 0 && <li class="soft">{isConnected.value && leaderOf(model.value) ? 'Only heartbeats so far. Write a key to see replication.' : 'None at the moment.'}</li>}
+        {lines.value.map(({ id, from, sent }) => <li key={id} class={liveToneOf(sent)}>{inWords(from, sent)}</li>)}
+        {lines.value.length === 0 && <li class="soft">{isConnected.value && leaderOf(model.value) ? 'Only heartbeats and reads so far. Write a key to see replication.' : 'None at the moment.'}</li>}
       </ul>
     </section>
   );

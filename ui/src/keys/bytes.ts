@@ -31,10 +31,20 @@ export function relative(key: Text, parent: Text): string {
   return visible(fromId(idOf(key).slice(idOf(parent).length)));
 }
 
-/** The key that was typed in `folder`. A text field can only hold the folder as `visible` shows it, so that stands for its bytes. */
-export function typedIn(folder: Text, typed: string): Text {
-  const shown = visible(folder);
-  return typed.startsWith(shown) ? fromId(idOf(folder) + idOf(typed.slice(shown.length))) : typed;
+const segmentsOf = (text: Text): Text[] => idOf(text).split('/').map(fromId);
+
+/** A key or prefix as a text field can hold it. Only a segment that is not UTF-8 has its bytes escaped. */
+export const fieldText = (text: Text): string => segmentsOf(text).map(visible).join('/');
+
+/** Returns what a field holds that showed `before` and was edited. A segment that is still there keeps the bytes behind its escapes. */
+export function typedOver(before: Text, typed: string): Text {
+  const segments = segmentsOf(before);
+  const ids = typed.split('/').map((part, at) => {
+    const original = segments[at] ?? '';
+    const shown = visible(original);
+    return part.startsWith(shown) ? idOf(original) + idOf(part.slice(shown.length)) : idOf(part);
+  });
+  return fromId(ids.join('/'));
 }
 
 /** For a URL. */
@@ -47,8 +57,6 @@ export function encoded(text: Text): string {
 export function decoded(text: string): Text {
   return fromId(idOf(text).replaceAll(/%([\da-f]{2})/gi, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16))));
 }
-
-export const pathOf = (key: Text) => `/v1/kv/${encoded(key)}`;
 
 /** Controls, and marks that turn the direction of text, as escapes. */
 export function visible(text: Text): string {

@@ -1,16 +1,16 @@
 // Creates or edits a key. A save fails if someone else has written the key since the edit began.
 
 import { useSignal } from '@preact/signals';
-import { type Refused, askJson } from '../api';
+import type { Refused } from '../api';
 import { ConfirmButton } from '../confirm';
 import { useExclusive } from '../exclusive';
 import { takeFocus } from '../focus';
 import { capitalized } from '../format';
 import { readOnlyReason } from '../health/availability';
-import { type Text, pathOf, textOf, typedIn, visible } from './bytes';
+import { type Value, changeIfStill, read } from './access';
+import { type Text, fieldText, textOf, typedOver } from './bytes';
 import { type Endings, applyEdit, endingsOf, normalized, withEndings } from './newlines';
 import { type TypedName, mayDiscard, setUnsaved, unsavedOf } from './unsaved';
-import { type Value, leaseOf, read } from './value';
 
 interface EditorProps {
   /** Null for a new key. */
@@ -28,7 +28,7 @@ export function Editor({ existing, folder = '', takesFocus, onSaved, onCancel }:
   const error = useSignal('');
   /** Until something is typed, the name follows the open folder. */
   const typed = useSignal(resumed?.name ?? null);
-  const name = typed.value ?? { folder, text: visible(folder) };
+  const name = typed.value ?? { folder, text: fieldText(folder) };
   /** The text as it will be stored, with its own line endings. */
   const draft = useSignal(resumed?.text ?? original);
   const endings = useSignal(endingsOf(draft.peek()));
@@ -41,18 +41,22 @@ export function Editor({ existing, folder = '', takesFocus, onSaved, onCancel }:
       error.value = `Add the key’s name after ${name.text}`;
       return;
     }
-    const key = existing?.key ?? typedIn(name.folder, name.text);
-    const headers: Record<string, string> = base === null ? { 'If-None-Match': '*' } : { 'If-Match': `"${base.revision}"` };
+    const key = existing?.key ?? typedOver(name.folder, name.text);
+    // A key that has expired meanwhile must not come back without its lease.
+    const lease = (base ?? existing?.value)?.lease;
     try {
-      // A key that has expired meanwhile must not come back without its lease.
-      const lease = existing && (await leaseOf(key, base ?? existing.value));
-      const { revision } = await askJson<{ revision: number }>(pathOf(key) + (lease ? `?lease=${lease}` : ''), { method: 'PUT', headers, body: draft.value });
+      const revision = await changeIfStill(key, base, { put: { key, value: draft.value, ...(lease ? { lease } : {}) } });
+      if (revision === null) {
+        conflict.value = existing && (await readConflict(key));
+        error.value = existing ? 'Not saved: someone else has changed this key.' : 'Not saved: this key already exists.';
+        return;
+      }
       if (unsavedOf(existing?.key ?? null)) setUnsaved(null);
       onSaved(key, revision);
     } catch (caught) {
-      const refused = caught as Refused;
-      conflict.value = refused.status === 412 && existing ? await readConflict(key) : null;
-      error.value = explain(refused, existing !== null);
+      const { code, message } = caught as Refused;
+      conflict.value = null;
+      error.value = code === 'lease_not_found' ? 'Not saved: this key has expired with its lease.' : message;
     }
   };
   const submit = (event: Event) => {
@@ -67,7 +71,7 @@ export function Editor({ existing, folder = '', takesFocus, onSaved, onCancel }:
   };
   const rename = (text: string): void => {
     error.value = '';
-    change(draft.value, text === visible(folder) ? null : { folder: name.folder, text });
+    change(draft.value, text === fieldText(folder) ? null : { folder: name.folder, text });
   };
   const focus = takesFocus ? takeFocus : undefined;
   const edit = ({ value, selectionEnd }: HTMLTextAreaElement) => change(applyEdit(draft.value, value, selectionEnd, endings.value));
@@ -104,11 +108,5 @@ export function Editor({ existing, folder = '', takesFocus, onSaved, onCancel }:
 
 /** Returns null if the key cannot be read: then it is unknown what would be overwritten. */
 function readConflict(key: Text): Promise<{ theirs: Value | null } | null> {
-  return read(key).then((theirs) => ({ theirs }), ({ code }: Refused) => (code === 'key_not_found' ? { theirs: null } : null));
-}
-
-function explain({ status, code, message }: Refused, existed: boolean): string {
-  if (code === 'lease_not_found') return 'Not saved: this key has expired with its lease.';
-  if (status !== 412) return message;
-  return existed ? 'Not saved: someone else has changed this key.' : 'Not saved: this key already exists.';
+  return read(key).then((theirs) => ({ theirs }), () => null);
 }

@@ -8,6 +8,7 @@ import { type Refused, askJson } from '../api';
 import { isConnected, model } from '../cluster/feed';
 import { mayMissWrites, readsStale } from '../health/availability';
 import { learnWhatIsAllowed } from '../login/session';
+import { DENIED_MS, sleep, usualDuration } from '../polling';
 import { type Text, encoded } from './bytes';
 
 export interface Entry {
@@ -49,8 +50,6 @@ const PAUSE_MAX_MS = 10_000;
 const RECHECK_MS = 10_000;
 const FRESH_MS = 1_200;
 
-const sleep = (ms: number) => new Promise((resolve) => { setTimeout(resolve, ms); });
-
 /** Waits until a key of the folder may have changed. The node's status tells when it is worth asking. */
 async function untilChanged(query: string, listed: number, stop: AbortSignal): Promise<void> {
   let [through, askedAt] = [listed, performance.now()];
@@ -75,6 +74,7 @@ export function browse(prefix: Text, cursor: string | undefined): () => void {
   let round = new AbortController();
   const unsubscribe = readsStale.subscribe(() => round.abort());
 
+  const usual = usualDuration();
   const refresh = async () => {
     round = new AbortController();
     const started = performance.now();
@@ -86,7 +86,7 @@ export function browse(prefix: Text, cursor: string | undefined): () => void {
     error.value = '';
     clearTimeout(fading);
     fading = setTimeout(() => { freshAfter.value = Infinity; }, FRESH_MS);
-    await sleep(Math.min(Math.max(REFRESH_MS, PAUSE_FACTOR * (performance.now() - started)), PAUSE_MAX_MS));
+    await sleep(Math.min(Math.max(REFRESH_MS, PAUSE_FACTOR * usual(performance.now() - started)), PAUSE_MAX_MS));
     // Whatever ends the wait, the next listing reports it.
     await untilChanged(query, found.revision, round.signal).catch(() => {});
   };
@@ -98,8 +98,7 @@ export function browse(prefix: Text, cursor: string | undefined): () => void {
       page.value = null;
       void learnWhatIsAllowed();
     }
-    // Each denial is a line in the audit log.
-    await sleep(isDenied ? 10_000 : 1_000);
+    await sleep(isDenied ? DENIED_MS : 1_000);
   };
   void (async () => {
     await sleep(TYPING_MS);

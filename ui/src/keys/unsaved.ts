@@ -1,8 +1,8 @@
 // The edit that is not saved yet. It is kept outside the editor, so that `login/handover.ts` can keep it for its author.
 
+import type { Value } from './access';
 import { type Text, idOf } from './bytes';
 import { parseLink } from './links';
-import type { Value } from './value';
 
 /** What was typed as the name of a new key, and in which folder. */
 export interface TypedName {

@@ -1,45 +1,19 @@
-// Reads a value, and shows it as JSON, text or hex.
+// Shows a value as JSON, text or hex.
 
 import { useSignal } from '@preact/signals';
-import { useMemo } from 'preact/hooks';
-import { ask, post } from '../api';
-import { readsStale } from '../health/availability';
-import { type Text, hexOf, pathOf, textOf, visible } from './bytes';
+import { useId, useMemo } from 'preact/hooks';
+import { hexOf, textOf, visible } from './bytes';
 import { formatJson, isJson } from './json';
-
-export interface Value {
-  bytes: Uint8Array;
-  revision: number;
-  version: number;
-  /** `none`, or null from a member that does not say. */
-  lease: string | null;
-  /** Read from the node's own copy, which no quorum has confirmed. */
-  isStale: boolean;
-}
 
 /** The most of a value that is shown or edited. */
 export const SHOWN_BYTES = 64 << 10;
-
-export async function read(key: Text, at?: number): Promise<Value> {
-  const isStale = readsStale.peek();
-  const query = new URLSearchParams(isStale ? { consistency: 'stale' } : {});
-  if (at !== undefined) query.set('revision', String(at));
-  const response = await ask(pathOf(key) + (query.size > 0 ? `?${query}` : ''));
-  const revision = Number(response.headers.get('etag')?.replaceAll('"', ''));
-  return { bytes: new Uint8Array(await response.arrayBuffer()), revision, version: Number(response.headers.get('x-kuberaft-version')), lease: response.headers.get('x-kuberaft-lease'), isStale };
-}
-
-/** Returns the lease of a value that was read. */
-export async function leaseOf(key: Text, { lease }: Value): Promise<string | undefined> {
-  if (lease !== null) return lease === 'none' ? undefined : lease;
-  const found = (await (await post('/v1/txn', { then: [{ get: { key, keys_only: true } }] })).json()) as { results: [{ get: { keys: { lease?: string }[] } }] };
-  return found.results[0].get.keys[0]?.lease;
-}
 
 type Form = 'JSON' | 'Text' | 'Hex';
 
 export function ValueView({ bytes }: { bytes: Uint8Array }) {
   const wanted = useSignal<Form>('JSON');
+  // Several values may be open at once.
+  const group = useId();
   const text = useMemo(() => textOf(bytes), [bytes]);
   const forms = useMemo((): Form[] => (text === null ? ['Hex'] : isJson(text) ? ['JSON', 'Text', 'Hex'] : ['Text', 'Hex']), [text]);
   const form = forms.includes(wanted.value) ? wanted.value : forms[0]!;
@@ -53,7 +27,7 @@ export function ValueView({ bytes }: { bytes: Uint8Array }) {
     <>
       <fieldset class="chips">
         <legend class="hidden">Show the value as</legend>
-        {forms.map((one) => <label key={one} class="inline"><input type="radio" name="form" checked={form === one} onChange={() => { wanted.value = one; }} /> {one}</label>)}
+        {forms.map((one) => <label key={one} class="inline"><input type="radio" name={group} checked={form === one} onChange={() => { wanted.value = one; }} /> {one}</label>)}
       </fieldset>
       <pre class={form === 'Hex' ? 'hex' : ''} tabIndex={0}>{content}</pre>
       {isCut && <p class="soft">Only the beginning is shown. <code>kuberaft get</code> prints all of it.</p>}

@@ -6,7 +6,7 @@ import { fragment, navigate } from '../address';
 import { counted, size } from '../format';
 import { type Permission, allows, identity, needsLogin, seesEverything } from '../login/session';
 import { LoginForm } from '../login/view';
-import { type Text, ancestors, idOf, relative, visible } from './bytes';
+import { type Text, ancestors, fieldText, idOf, relative, typedOver, visible } from './bytes';
 import { RecentChanges } from './changes';
 import { linkTo, parseLink } from './links';
 import { Name } from './name';
@@ -52,7 +52,7 @@ function KeyBrowser() {
     <div class="columns keys">
       <section aria-labelledby="keys">
         <div class="card-head"><h2 id="keys">Keys</h2>{found && <span class="soft total">{total(found, cursors.value.length === 0)}</span>}</div>
-        <label>Prefix <input value={typeof prefix === 'string' ? prefix : visible(prefix)} spellcheck={false} autocomplete="off" onInput={(event) => navigate(linkTo(event.currentTarget.value, chosen), 'replace')} /></label>
+        <label>Prefix <input value={fieldText(prefix)} spellcheck={false} autocomplete="off" onInput={(event) => navigate(linkTo(typedOver(prefix, event.currentTarget.value), chosen), 'replace')} /></label>
         {readable && <Readable permissions={readable} onPrefix={open} onKey={choose} />}
         <nav class="crumbs" aria-label="Folders">
           <button type="button" onClick={() => open('')}>All keys</button>

@@ -16,9 +16,14 @@ export const COURSE: Record<string, Topic[]> = {
 /** A story of this length is shown whole. */
 const STEPS_WANTED = 20;
 
+export interface Abridged extends Story {
+  /** The index of each step in the whole story. */
+  origins: number[];
+}
+
 /** Keeps the plot, and one step on each of `topics` in each stretch between two of its steps, unless it has been told before. */
-export function abridged(story: Story, topics: Topic[]): Story {
-  if (story.steps.length <= STEPS_WANTED) return story;
+export function abridged(story: Story, topics: Topic[]): Abridged {
+  if (story.steps.length <= STEPS_WANTED) return { ...story, origins: [...story.steps.keys()] };
   const chosen = new Map<string, Step>();
   const told = new Set<string>();
   let stretch = 0;
@@ -37,5 +42,5 @@ export function abridged(story: Story, topics: Topic[]): Story {
     if (kept.has(step)) steps.push({ ...step, checks: [] });
     steps.at(-1)?.checks.push(...step.checks);
   }
-  return { ...story, steps };
+  return { ...story, steps, origins: story.steps.flatMap((step, at) => (kept.has(step) ? at : [])) };
 }

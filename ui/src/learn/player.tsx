@@ -1,6 +1,6 @@
-// Plays a story step by step. Give it a new `key` for each story.
+// Plays a story step by step.
 
-import { useSignal } from '@preact/signals';
+import { type Signal, useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { toneOf } from '../cluster/flights';
@@ -14,43 +14,55 @@ const STEP_MS = 2_400;
 const CHARACTER_MS = 50;
 const SPEEDS = [0.5, 1, 2, 4];
 
-/** `children` go above the list of steps. With `onContinue`, the last step offers the next lesson. */
-export function Player({ story, onContinue, children }: { story: Story; onContinue?: () => void; children?: ComponentChildren }) {
-  const [at, isPlaying, speed] = [useSignal(0), useSignal(false), useSignal(1)];
+interface PlayerProps {
+  story: Story;
+  /** The index of the current step. Without it the player keeps its own, and needs a new `key` for each story. */
+  position?: Signal<number>;
+  /** With it, the last step offers the next lesson. */
+  onContinue?: () => void;
+  /** They go above the list of steps. */
+  children?: ComponentChildren;
+}
+
+export function Player({ story, position, onContinue, children }: PlayerProps) {
+  const [own, isPlaying, speed] = [useSignal(0), useSignal(false), useSignal(1)];
+  const place = position ?? own;
   const last = story.steps.length - 1;
-  const step = story.steps[at.value]!;
-  const go = (to: number) => { at.value = Math.min(Math.max(to, 0), last); };
+  const at = Math.min(place.value, last);
+  const step = story.steps[at]!;
+  const go = (to: number) => { place.value = Math.min(Math.max(to, 0), last); };
   useEffect(() => {
-    if (at.value === last) isPlaying.value = false;
+    if (at === last) isPlaying.value = false;
     if (!isPlaying.value) return;
-    const timer = setTimeout(() => go(at.value + 1), Math.max(STEP_MS, CHARACTER_MS * step.sentence.length) / speed.value);
+    const timer = setTimeout(() => go(at + 1), Math.max(STEP_MS, CHARACTER_MS * step.sentence.length) / speed.value);
     return () => clearTimeout(timer);
-  }, [isPlaying.value, at.value, speed.value]);
+  }, [isPlaying.value, at, last, speed.value]);
   const toggle = () => {
-    if (at.value === last) go(0);
+    if (at === last) go(0);
     isPlaying.value = !isPlaying.value;
   };
   return (
     <div class="player">
       <div>
-        <p class="chapter soft"><span>{step.chapter}</span> <span>{`Step ${at.value + 1} of ${last + 1}`}</span></p>
+        <p class="chapter soft"><span>{step.chapter}</span> <span>{`Step ${at + 1} of ${last + 1}`}</span></p>
         <p class="caption" aria-live="polite">{step.sentence}</p>
-        <Stage key={at.value} story={story} step={step} />
+        <Stage key={`${at} ${step.sentence}`} story={story} step={step} />
         <div class="controls" role="group" aria-label="Playback">
-          <button type="button" onClick={() => go(at.value - 1)} disabled={at.value === 0}>Back</button>
+          {/* A disabled button would lose the focus. */}
+          <button type="button" onClick={() => go(at - 1)} aria-disabled={at === 0}>Back</button>
           <button type="button" class="main" onClick={toggle}>{isPlaying.value ? 'Pause' : 'Play'}</button>
-          {at.value === last && onContinue
+          {at === last && onContinue
             ? <button type="button" onClick={onContinue}>Next lesson</button>
-            : <button type="button" onClick={() => go(at.value + 1)} disabled={at.value === last}>Next</button>}
+            : <button type="button" onClick={() => go(at + 1)} aria-disabled={at === last}>Next</button>}
           <select aria-label="Speed" value={speed.value} onChange={(event) => { speed.value = Number(event.currentTarget.value); }}>
             {SPEEDS.map((value) => <option key={value} value={value}>{`${value}×`}</option>)}
           </select>
-          <input type="range" min={0} max={last} value={at.value} aria-label="Step" onInput={(event) => go(Number(event.currentTarget.value))} />
+          <input type="range" min={0} max={last} value={at} aria-label="Step" onInput={(event) => go(Number(event.currentTarget.value))} />
         </div>
       </div>
       <div class="aside">
         {children}
-        <Transcript steps={story.steps} at={at.value} onChoose={go} />
+        <Transcript steps={story.steps} at={at} onChoose={go} />
       </div>
     </div>
   );
@@ -89,7 +101,7 @@ function Transcript({ steps, at, onChoose }: { steps: Step[]; at: number; onChoo
     // `scrollIntoView` would scroll the page too, and take the controls out of view.
     const current = list.current?.querySelector<HTMLElement>('[aria-current]');
     if (current) list.current!.scrollTop = current.offsetTop - list.current!.clientHeight / 3;
-  }, [at]);
+  }, [at, steps.length]);
   return (
     <ol ref={list} class="transcript" aria-label="All steps">
       {steps.map(({ chapter, sentence, checks }, index) => (

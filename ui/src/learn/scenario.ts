@@ -34,7 +34,8 @@ const VOTE_RESPONSES = new Set(['PreVoteGranted', 'VoteGranted', 'VoteRefused'])
 
 /** Node names stay in lower case. */
 export const sentenceOf = (text: string) => `${/^n\d/.test(text) ? text : capitalized(text)}.`;
-const isNewCluster = ({ state }: TraceStep) => state.every(({ role }) => role === 'down');
+const isStopped = ({ role }: { role: string }): boolean => role === 'down' || role === 'starting';
+const isNewCluster = ({ state }: TraceStep) => state.every(isStopped);
 
 export function storyOf(trace: Trace): Story {
   const steps: Step[] = [];
@@ -114,7 +115,7 @@ function advance(nodes: NodeState[], step: TraceStep): NodeState[] {
   if (isNewCluster(step)) return nodes;
   return nodes.map((node, at) => {
     const { role, term, applied } = step.state[at]!;
-    if (step.kind === 'act') return role === 'down' ? { ...node, role } : node;
+    if (step.kind === 'act') return isStopped({ role }) ? { ...node, role } : node;
     if (step.kind === 'summary') return { ...node, role, term };
     if (step.node !== at + 1) return node;
     if (step.kind === 'append') return { ...node, log: logAfter(nodes, node.log, step) };
@@ -122,7 +123,7 @@ function advance(nodes: NodeState[], step: TraceStep): NodeState[] {
     if (step.kind === 'apply') return { ...node, applied: step.index! };
     if (step.kind !== 'role' && step.kind !== 'vote') return node;
     // A node restarts as a follower, and has forgotten what was committed.
-    return node.role === 'down' ? { ...node, role: 'follower', term: step.term ?? term, commit: 0, applied } : { ...node, role, term };
+    return isStopped(node) ? { ...node, role: 'follower', term: step.term ?? term, commit: 0, applied } : { ...node, role, term };
   });
 }
 

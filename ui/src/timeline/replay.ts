@@ -130,7 +130,7 @@ export function replay(model: Model, elections: Election[], election: Election):
     steps.push({ chapter: `The election of term ${term}`, sentence, movement, nodes, cutLinks: [], checks: [] });
   };
   add(openingOf(election), from === null ? { kind: 'cluster' } : { kind: 'node', node: names.indexOf(from) });
-  // A member sends its events again after a reconnect, and a pre-candidate repeats its request.
+  // A pre-candidate repeats its request.
   const distinct = new Map(events.map((one) => [`${one.term} ${sentenceOf(model, one)}`, one]));
   for (const one of distinct.values()) {
     const isLost = ['down', 'silent'].includes(nodes[names.indexOf(one.name)]!.role);

@@ -11,8 +11,7 @@ use crate::paper::progress::{Flow, Progress, SnapshotTransfer};
 use crate::product::restoration::Restoration;
 use crate::types::{Instant, LogIndex, LogPosition, NodeId, Session, StagedId, Term};
 use crate::{
-    ApplyInput, Effect, LogInput, Observation, Promise, Raft, Refusal, RefusalReason, Signal, Snapshot,
-    WriteOutcome,
+    ApplyInput, Effect, LogInput, Observation, Promise, Raft, Refusal, RefusalReason, Snapshot, WriteOutcome,
 };
 
 /// A snapshot that has arrived.
@@ -34,10 +33,7 @@ impl Raft {
         let StagedSnapshot { from, term, session, snapshot, staged } = received;
         let position = snapshot.position;
         if term < self.node.hard_state.term {
-            // Always answered, so that a leader of an old term learns of the new one.
-            let (term, hint) = (self.node.hard_state.term, LogPosition::default());
-            let signal = Signal::AppendRejected { term, session, prev: position, hint };
-            out.push(Effect::Send { to: from, signal });
+            self.reject_old_term(from, session, position, out);
             out.push(Effect::DropSnapshot { staged });
             return;
         }

@@ -43,6 +43,13 @@ pub enum Observation {
         /// What was answered.
         answer: VoteAnswer,
     },
+    /// This node rejected an `AppendEntries` or a snapshot.
+    AppendRejected {
+        /// The sender.
+        from: NodeId,
+        /// Which rule it failed.
+        reason: RejectionReason,
+    },
     /// A voter answered the leader again after a silence.
     PeerFound {
         /// Which.
@@ -207,6 +214,16 @@ pub enum VoteAnswer {
     LogBehind,
     /// A leader was heard of lately; not answered at all (thesis, 6.4 and 9.6).
     LeaderAlive,
+}
+
+/// Why an `AppendEntries` was rejected (paper, figure 2).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RejectionReason {
+    /// The sender's term is lower than the receiver's. The logs were not compared.
+    OldTerm,
+    /// The receiver's log does not have the entry that precedes the new ones.
+    LogMismatch,
 }
 
 impl RoleName {

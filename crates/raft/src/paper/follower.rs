@@ -3,7 +3,7 @@
 use super::node::Node;
 use super::role::{Follower, Role};
 use crate::types::{Instant, LogIndex, LogPosition, NodeId, ReadId, Session, Term};
-use crate::{Append, Effect, Entry, Promise, Raft, Signal};
+use crate::{Append, Effect, Entry, Observation, Promise, Raft, RejectionReason, Signal};
 
 impl Follower {
     pub(crate) fn new(election_deadline: Instant, leader: Option<NodeId>) -> Self {
@@ -30,10 +30,7 @@ pub(crate) struct Following<'a> {
 impl Raft {
     pub(crate) fn on_append(&mut self, now: Instant, from: NodeId, append: Append, out: &mut Vec<Effect>) {
         if append.term < self.node.hard_state.term {
-            // Always answered, so that a leader of an old term learns of the new one.
-            let (term, hint) = (self.node.hard_state.term, LogPosition::default());
-            let signal = Signal::AppendRejected { term, session: append.session, prev: append.prev, hint };
-            out.push(Effect::Send { to: from, signal });
+            self.reject_old_term(from, append.session, append.prev, out);
             return;
         }
         if self.node.has_ousted(from) {
@@ -45,6 +42,20 @@ impl Raft {
         // Foreign: this node leads that term itself.
         let Some(mut following) = self.hear_leader(now, from, append.term, out) else { return };
         following.on_append(now, from, append, out);
+    }
+
+    /// Responds to a leader of an old term, so that it learns of the new one.
+    pub(crate) fn reject_old_term(
+        &self,
+        from: NodeId,
+        session: Session,
+        prev: LogPosition,
+        out: &mut Vec<Effect>,
+    ) {
+        let term = self.node.hard_state.term;
+        let signal = Signal::AppendRejected { term, session, prev, hint: LogPosition::default() };
+        out.push(Effect::Observe(Observation::AppendRejected { from, reason: RejectionReason::OldTerm }));
+        out.push(Effect::Send { to: from, signal });
     }
 
     /// Notes that `from` leads `term`, and follows it. `None` if this node leads that term itself, which no honest peer
@@ -98,6 +109,8 @@ impl Following<'_> {
             let limit = LogPosition { index: prev.index.prev(), term: prev.term };
             let hint = self.node.log.agreement_bound(limit).max(self.node.log.before());
             self.node.note_rejection(hint.index);
+            let reason = RejectionReason::LogMismatch;
+            out.push(Effect::Observe(Observation::AppendRejected { from, reason }));
             let signal = Signal::AppendRejected { term, session, prev, hint };
             out.push(Effect::Send { to: from, signal });
             return;

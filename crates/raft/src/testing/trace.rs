@@ -329,6 +329,7 @@ pub(super) fn observation_text(id: NodeId, observation: &Observation) -> Option<
         Observation::LeaderChanged { .. }
         | Observation::ElectionStarted { .. }
         | Observation::ElectionWon { .. }
+        | Observation::AppendRejected { .. }
         | Observation::PeerRoundTrip { .. }
         | Observation::ConfigurationChanged { .. }
         | Observation::LogCompacted { .. }

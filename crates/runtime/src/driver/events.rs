@@ -79,12 +79,13 @@ impl Events {
         &self.0.succession
     }
 
-    /// Publishes what the core reports, but for measurements.
+    /// Publishes what the core reports, except what can happen with every message.
     pub(crate) fn publish(&self, observation: &Observation) {
         if matches!(
             observation,
             Observation::PeerRoundTrip { .. }
                 | Observation::Committed { .. }
+                | Observation::AppendRejected { .. }
                 | Observation::MessageIgnored { .. }
         ) {
             return;

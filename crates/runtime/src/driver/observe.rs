@@ -242,6 +242,8 @@ impl Observer {
                 counter.with_label_values(&[outcome]).inc();
                 tracing::debug!(candidate = self.name(to), term = term.0, pre_vote, outcome, "vote answered");
             }
+            // A leader probes for the end of a follower's log with these, so they are routine.
+            Observation::AppendRejected { .. } => {}
             Observation::PeerFound { peer } => tracing::info!(peer = self.name(peer), "peer answers again"),
             Observation::PeerLost { peer } => tracing::warn!(peer = self.name(peer), "peer does not answer"),
             Observation::PeerRoundTrip { peer, micros } => {

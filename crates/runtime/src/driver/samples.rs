@@ -1,14 +1,14 @@
 //! Samples of the messages that this node sends, for those who watch Raft happen.
 //!
 //! While nobody watches, a message costs one comparison. While somebody does, elections are shown whole, and of the rest
-//! about 50 messages a second: each sample says how many were left out before it. Heartbeats have a share of their own, so that
-//! entries are seen between them.
+//! about 75 messages a second: each sample says how many were left out before it. Heartbeats and entries each have a share of
+//! their own, so that neither they nor reads crowd out a write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kuberaft_core::consensus::message_size;
-use kuberaft_raft::{Message, MessageSummary, Signal};
+use kuberaft_raft::{MEMBERS_MAX, Message, MessageSummary, Signal};
 use kuberaft_types::{Instant, NodeId};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -20,7 +20,7 @@ use super::{Send, SendSnapshot, clock};
 /// Time between two samples of heartbeats, and on average between two of other messages, in microseconds.
 const INTERVAL_MICROS: u64 = 40_000;
 /// Other messages that may come at once: a leader sends an entry to all followers in one moment.
-const BURST: u64 = 6;
+const BURST: u64 = MEMBERS_MAX as u64;
 /// Samples that a slow listener may be behind.
 const KEPT: usize = 256;
 
@@ -54,6 +54,7 @@ struct SampleState {
 #[derive(Debug, Default)]
 struct Paces {
     heartbeats: Pace,
+    entries: Pace,
     others: Pace,
     left_out: u64,
 }
@@ -137,6 +138,7 @@ impl Samples {
         let is_due = match summary.message {
             _ if always => true,
             "Heartbeat" | "HeartbeatReply" => paces.heartbeats.allows(now, 0),
+            "AppendEntries" => paces.entries.allows(now, BURST - 1),
             _ => paces.others.allows(now, BURST - 1),
         };
         if !is_due {
@@ -241,6 +243,24 @@ mod tests {
         assert!(!send(NodeId(2), vote(1), Departure::Now));
         assert!(send(NodeId(3), vote(2), Departure::Now));
         assert_eq!(stream.next().await.unwrap().to, NodeId(3));
+    }
+
+    #[test]
+    fn an_entry_is_shown_for_every_follower_beside_reads() {
+        let samples = Samples::default();
+        let mut stream = samples.follow();
+        let take = |message, to| {
+            let summary = MessageSummary { message, term: None, index: None };
+            samples.take(Instant(1), false, NodeId(to), summary, 0);
+        };
+        for _ in 0..100 {
+            take("ReadIndexAt", 2);
+        }
+        for follower in 2..=9 {
+            take("AppendEntries", follower);
+        }
+        let shown = std::iter::from_fn(|| stream.receiver.try_recv().ok());
+        assert_eq!(shown.filter(|sample| sample.summary.message == "AppendEntries").count(), 8);
     }
 
     #[test]

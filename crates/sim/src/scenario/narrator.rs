@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kuberaft_raft::{Message, MessageSummary, Observation, Promise, RoleName, Signal, VoteAnswer};
+use kuberaft_raft::{
+    Message, MessageSummary, Observation, Promise, RejectionReason, RoleName, Signal, VoteAnswer,
+};
 use kuberaft_types::{Instant, LogIndex, LogPosition, NodeId, Term};
 
 use super::story::{Sent, StepKind};
@@ -51,6 +53,8 @@ pub(super) struct Narrator {
     acknowledged: BTreeMap<(usize, Term, usize), LogIndex>,
     /// The latest acknowledgement that a follower sent.
     promised: BTreeMap<usize, (Term, LogIndex)>,
+    /// The reason that each node's core gave for its latest rejection of each peer.
+    rejections: BTreeMap<(usize, NodeId), RejectionReason>,
     /// Role and term of each node.
     roles: BTreeMap<usize, (RoleName, Term)>,
     /// When each node last had reason to wait for a full election timeout.
@@ -238,12 +242,9 @@ impl Narrator {
         if is_heartbeat && kind == "Appended" {
             text = words::acknowledges_heartbeat();
         }
-        // A log that matches leaves only one reason to reject.
-        if let Message::Signal(Signal::AppendRejected { prev, .. }) = message
-            && self.logs.get(&from).and_then(|log| log.get(&prev.index)) == Some(&prev.term)
-        {
-            text =
-                format!("rejects the AppendEntries from {} because it is of an old term", words::RECEIVERS);
+        if let Message::Signal(Signal::AppendRejected { term, prev, .. }) = message {
+            let reason = self.rejections[&(from, NodeId(to as u64 + 1))];
+            text = format!("{text} because {}", words::rejected(reason, *term, *prev));
         }
         let kind = if is_heartbeat && kind == "Appended" { "HeartbeatReply" } else { kind };
         let message = Sent { from: from + 1, to: to + 1, kind, lost: false };
@@ -348,6 +349,10 @@ impl Narrator {
             }
             Observation::VoteAnswered { to, term, pre_vote, answer } => {
                 self.vote_answered(node, *to, *term, *pre_vote, *answer);
+            }
+            // It is narrated with the message that follows.
+            Observation::AppendRejected { from, reason } => {
+                self.rejections.insert((node, *from), *reason);
             }
             Observation::PeerLost { peer } => {
                 let text = format!("{me} has had no response from n{} for an election timeout", peer.0);

@@ -185,7 +185,10 @@ impl Stage {
                 commit: status.commit_index.0,
                 applied,
             },
-            None => NodeState { node: number, role: "down", term: 0, last: 0, commit: 0, applied },
+            None => {
+                let role = if self.cluster.applied(node).is_some() { "starting" } else { "down" };
+                NodeState { node: number, role, term: 0, last: 0, commit: 0, applied }
+            }
         }
     }
 

@@ -103,7 +103,7 @@ pub struct Sent {
 pub struct NodeState {
     /// The node, from 1.
     pub node: usize,
-    /// Its role, or `down`.
+    /// Its role, `starting` or `down`.
     pub role: &'static str,
     /// Its term.
     pub term: u64,

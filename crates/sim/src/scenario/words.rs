@@ -1,8 +1,10 @@
 //! Raft's messages and entries in plain words.
 
 use kuberaft_core::kv::{Action, Command, Op};
-use kuberaft_raft::{Append, Message, Payload, Promise, Refusal, RefusalReason, Signal, WriteOutcome};
-use kuberaft_types::LogPosition;
+use kuberaft_raft::{
+    Append, Message, Payload, Promise, Refusal, RefusalReason, RejectionReason, Signal, WriteOutcome,
+};
+use kuberaft_types::{LogPosition, Term};
 
 use crate::clients::Ending;
 
@@ -29,9 +31,7 @@ pub(super) fn said(message: &Message) -> String {
             format!("sends {to} a {} rejection from term {term}", if *pre_vote { "pre-vote" } else { "vote" })
         }
         Signal::Append(append) => appended(append),
-        Signal::AppendRejected { prev, .. } => {
-            format!("rejects the AppendEntries from {to} because it lacks {}", position(*prev))
-        }
+        Signal::AppendRejected { .. } => format!("rejects the AppendEntries from {to}"),
         Signal::RoundEcho { .. } => acknowledges_heartbeat(),
         Signal::Announce { index, .. } => format!("announces to {to} that it has entry {index} on disk"),
         Signal::Forward { .. } => format!("forwards a write to {to}"),
@@ -45,6 +45,14 @@ pub(super) fn said(message: &Message) -> String {
         Signal::StateDigests { .. } => format!("sends {to} the digest of its state"),
         Signal::LeaseQuestion(_) => format!("asks {to} about the renewals of leases"),
         Signal::LeaseAnswer(_) => format!("tells {to} about the renewals of leases"),
+    }
+}
+
+/// Explains why a node in `own_term` rejected the entries after `prev`.
+pub(super) fn rejected(reason: RejectionReason, own_term: Term, prev: LogPosition) -> String {
+    match reason {
+        RejectionReason::OldTerm => format!("{RECEIVERS} has an older term than {own_term}"),
+        RejectionReason::LogMismatch => format!("it lacks {}", position(prev)),
     }
 }
 

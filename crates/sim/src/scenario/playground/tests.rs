@@ -165,3 +165,11 @@ fn the_longest_run_is_played_and_a_longer_one_is_refused_without_playing() {
         assert!(parse(actions, 1).is_err(), "{actions}");
     }
 }
+
+#[test]
+fn a_rejection_is_narrated_with_the_reason_of_the_core() {
+    // n2 has an entry that n3 lacks, but n3 never compares the logs.
+    let deposed = record("422448.cut.2,422449.write.2.lone,922450.restore.2", 1_000_000);
+    assert!(says(&deposed, "n3 rejects the AppendEntries from n2 because n2 has an older term than 3"));
+    assert!(!says(&deposed, "from n2 because it lacks"));
+}
