@@ -126,7 +126,7 @@ def machine(folder):
 
 
 def write_page(name, lines):
-    page = ROOT / "docs" / "measured" / name
+    page = ROOT / "bench" / "results" / name
     page.write_text("\n".join([*lines, ""]))
     progress(f"written to {page.relative_to(ROOT)}")
 

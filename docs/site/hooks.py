@@ -12,7 +12,8 @@ from pathlib import Path
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).resolve().parents[2]
-PUBLISHED = ["*.md", "docs/**/*.md", "docs/**/*.png", "docs/**/*.svg", "docs/site/*.css",
+PUBLISHED = ["*.md", "docs/**/*.md", "docs/**/*.png", "docs/site/*.css", "bench/*.md", "bench/results/*", "crates/*/*.md",
+             "tests/*.md", "tests/fixtures/README.md",
              "charts/kuberaft/README.md", "charts/kuberaft/icon.svg"]
 INDEX = "docs/README.md"
 CONTRIBUTING = "CONTRIBUTING.md"

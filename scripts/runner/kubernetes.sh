@@ -4,7 +4,7 @@
 
 # Nodes that can be cut off and powered off.
 need_machines() {
-    [ -n "${KUBERAFT_E2E_CLUSTER:-}" ] || { echo 'this suite needs KUBERAFT_E2E_CLUSTER; see docs/contribute/testing.md'; return 1; }
+    [ -n "${KUBERAFT_E2E_CLUSTER:-}" ] || { echo 'this suite needs KUBERAFT_E2E_CLUSTER; see tests/TESTING.md'; return 1; }
 }
 
 # An API server that keeps its objects in the program under test.

@@ -152,7 +152,7 @@ fn limits() -> String {
     let flags = names(cli.find_subcommand("serve").unwrap().get_arguments().filter(is_limit));
     let mut page = format!(
         "# Limits\n\n{GENERATED}\n\nThe HTTP API's page explains [what happens at a limit](develop/api.md#limits), and the guarantees cover \
-         [costly requests](guarantees.md#costly-requests).\n\n## Configurable\n\nThese limits are [flags of `kuberaft serve`](reference/commands.md#serve), where \
+         [costly requests](guarantees.md#costly-requests).\n\n## Configurable\n\nThese limits are [flags of `kuberaft serve`](appendix/commands.md#serve), where \
          you find their ranges and defaults: {flags}.\n\nSeveral defaults follow the memory limit, which is that of the cgroup, or \
          else the machine's memory.\n\n## Fixed\n\n| Resource | Maximum |\n| --- | ---: |\n"
     );
@@ -181,7 +181,7 @@ fn limits() -> String {
 
 #[test]
 fn the_reference_pages_match_the_program() {
-    for (name, expected) in [("reference/commands.md", commands()), ("limits.md", limits())] {
+    for (name, expected) in [("appendix/commands.md", commands()), ("limits.md", limits())] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name);
         if std::env::var_os("KUBERAFT_TEST_UPDATE").is_some() {
             std::fs::write(&path, &expected).unwrap();

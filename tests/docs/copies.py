@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-# The README's name of a workload, and its load and clients in docs/measured/etcd.md.
+# The README's name of a workload, and its load and clients in bench/results/etcd.md.
 WORKLOADS = {
     "Writes, 64 clients": ("writes", "64"),
     "Writes of 4 KiB, 64 clients": ("writes of 4 KiB", "64"),
@@ -17,13 +17,13 @@ WORKLOADS = {
     "Writes in a load like that of Kubernetes": ("Kubernetes", "256"),
     "Linearizable reads, 64 clients": ("reads", "64"),
 }
-# The same for the rate and the figure in docs/measured/everyday.md.
+# The same for the rate and the figure in bench/results/everyday.md.
 EVERYDAY = {
     "CPU of all members, % of a core": ("100", "CPU"),
     "Resident memory of all members, MiB": ("100", "Resident memory"),
     "Anonymous memory of all members, MiB": ("100", "Anonymous memory"),
 }
-# The same for the figure at 100 writes/s in docs/measured/distance.md.
+# The same for the figure at 100 writes/s in bench/results/distance.md.
 ZONES = {
     "Write at the leader, median, ms": "Write at the leader",
     "Write at a follower, median, ms": "Write at a follower",
@@ -47,13 +47,13 @@ def cells(line: str) -> list[str]:
 
 def row(page: str, beginning: str) -> list[str]:
     """Returns the cells of the first row with this beginning, which is a pattern."""
-    return cells(find(rf"^\| {beginning}.*", f"docs/measured/{page}")[0])
+    return cells(find(rf"^\| {beginning}.*", f"bench/results/{page}")[0])
 
 
 def conclusive(ratio: str, name: str, page: str) -> str:
     """Returns a ratio without its range. The README has no room for ranges, so all rounds must agree on its figures."""
     if not re.match(r"[\d.]+ \(", ratio):
-        sys.exit(f'docs/measured/{page} has "{ratio}" for "{name}", and the README may show nothing inconclusive: '
+        sys.exit(f'bench/results/{page} has "{ratio}" for "{name}", and the README may show nothing inconclusive: '
                  "measure again, or choose another figure")
     return ratio.split(maxsplit=1)[0]
 
@@ -61,7 +61,7 @@ def conclusive(ratio: str, name: str, page: str) -> str:
 def distance() -> list[str]:
     """Returns the table for zones, and the line for regions."""
     # Each part of that page names its own builds.
-    version = find(r"\(`(?:dist|release)` build\) and etcd (\d+\.\d+\.\d+).*\n\n\| between", "docs/measured/distance.md")[1]
+    version = find(r"\(`(?:dist|release)` build\) and etcd (\d+\.\d+\.\d+).*\n\n\| between", "bench/results/distance.md")[1]
     lines = [f"| Between zones, at 100 writes/s with watchers | kuberaft | etcd {version} |", "| --- | ---: | ---: |"]
     for name, figure in ZONES.items():
         ours, theirs, ratio = row("distance.md", rf"zones \| 100 writes/s \| {figure}")[3:]
@@ -80,7 +80,7 @@ def distance() -> list[str]:
 
 def features() -> str:
     """Returns the range of all features, so that the README cannot show only the best ones."""
-    page = "docs/measured/features.md"
+    page = "bench/results/features.md"
     rows = [cells(line) for line in re.findall(r"^\| .* \| \d+ \| .*", read(page), re.MULTILINE)]
     rates = {name: float(rate.split()[0]) for name, _clients, _ours, _theirs, rate, _cpu in rows}
     slowest, fastest = min(rates, key=rates.__getitem__), max(rates, key=rates.__getitem__)
@@ -92,8 +92,8 @@ def features() -> str:
 def figures() -> str:
     # The README says which build these are of.
     for page in ("everyday.md", "etcd.md"):
-        find(r"\(`dist` build\)", f"docs/measured/{page}")
-    compared = "docs/measured/etcd.md"
+        find(r"\(`dist` build\)", f"bench/results/{page}")
+    compared = "bench/results/etcd.md"
     columns = [name.lower() for name in row("etcd.md", r"load \| clients")]
     version = find(r"etcd (\d+\.\d+\.\d+)", compared)[1]
     lines = [features(), "", *distance()]

@@ -1,4 +1,4 @@
-//! The example that `docs/contribute/benchmarks.md` measures with runs.
+//! The example that `bench/METHOD.md` measures with runs.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Every test that `docs/contribute/hashicorp-raft.md` names exists.
+//! Every test that `crates/raft/hashicorp-raft.md` names exists.
 
 use std::fs;
 use std::path::Path;
@@ -30,7 +30,7 @@ fn wrong(root: &Path, page: &str) -> Vec<String> {
 #[test]
 fn every_test_that_the_page_on_parity_names_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(root.join("docs/contribute/hashicorp-raft.md")).unwrap();
+    let page = fs::read_to_string(root.join("crates/raft/hashicorp-raft.md")).unwrap();
     let wrong = wrong(root, &page);
-    assert!(wrong.is_empty(), "docs/contribute/hashicorp-raft.md names missing tests:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "crates/raft/hashicorp-raft.md names missing tests:\n{}", wrong.join("\n"));
 }

@@ -276,7 +276,7 @@ fn the_manual_has_the_table_of_flags() {
             text.replace('<', "&lt;").replace('*', "\\*")
         )
     });
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/etcd-flags.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/appendix/etcd-flags.md");
     let (page, rule) = (std::fs::read_to_string(&path).unwrap(), "| --- | --- | --- |\n");
     let wanted = [page.split_once(rule).unwrap().0.to_owned(), rule.into()].into_iter().chain(rows);
     let wanted: String = wanted.collect();

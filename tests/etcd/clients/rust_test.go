@@ -103,7 +103,7 @@ func (c rustCalls) watch(t *testing.T) func([]*clientv3.Event) {
 	}
 }
 
-// TestRustSuite runs the tests of the crate etcd-client. docs/reference/tested.md says why it skips some.
+// TestRustSuite runs the tests of the crate etcd-client. tests/TESTED.md says why it skips some.
 func TestRustSuite(t *testing.T) {
 	programs := strings.Fields(rustSuitePaths())
 	// Its tests of authentication expect this user, and tokens that expire soon.

@@ -16,7 +16,7 @@ const SMALL_LOG: [&str; 4] = [
     "--checkpoint-interval=100ms",
 ];
 
-/// Writes while a node is away; more by this environment variable (docs/contribute/benchmarks.md).
+/// Writes while a node is away; more by this environment variable (bench/METHOD.md).
 fn writes(by_default: u64) -> u64 {
     let wanted = std::env::var("KUBERAFT_TEST_SNAPSHOT_WRITES").ok();
     wanted.map_or(by_default, |text| text.parse().unwrap())
