@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tikv_jemallocator::Jemalloc;
 
-/// The choice is explained in `docs/performance.md`, section "The allocator".
+/// The choice is explained in `DECISIONS.md`.
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 

@@ -33,7 +33,7 @@ WARM_UP_ROUNDS = 20
 CYCLE_ROUNDS = 20
 # What a live lease counts against the memory quota (docs/develop/api.md). A revoked one counts nothing, and must take less.
 LEASE_BYTES = 33
-# docs/performance.md: freed memory returns to the system after about a second.
+# DECISIONS.md: freed memory returns to the system after about a second.
 FREEING_S = 1.2
 
 
