@@ -6,7 +6,7 @@
 
 # Number of members at the first install. While this value is unchanged, the live count takes precedence, so `helm
 # upgrade` does not undo `kubectl scale`. 3 tolerates the loss of one member, 5 of two. null leaves the count to others,
-# such as an autoscaler or `kubectl scale` under GitOps; a new StatefulSet then starts with one member
+# such as `kubectl scale` under GitOps; a new StatefulSet then starts with one member
 replicaCount: 3  # at once
 
 global:
@@ -160,7 +160,7 @@ tls:
   certManager:
     # Use cert-manager to issue and renew the certificates
     enabled: false  # steps
-    # Issuer, which must put ca.crt into the Secret (a CA, Vault or self-signed one, not ACME)
+    # Issuer, which must put ca.crt into the Secret (a CA or Vault issuer, not ACME)
     issuerRef:
       name: ""  # steps
       kind: Issuer  # steps
@@ -553,7 +553,7 @@ follow:
     # Secret with the peer secret of a kuberaft source, instead of a user
     name: ""  # rollout
     key: secret  # rollout
-  # Time between comparisons of the hashes, each of which makes a member of the source read all its data; defaults to 5m
+  # Time between comparisons of the hashes, each of which makes a member of the source read all its data; by default 5m for each 64 MiB
   verifyInterval: ""  # rollout
 
 recover:

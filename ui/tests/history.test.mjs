@@ -56,7 +56,7 @@ describe('the history of a key', () => {
     assert.equal(await rows(page).count(), 17);
 
     const revision = await change('other', 'PUT', '');
-    await printed(cluster.url, 'compact', `${revision}`, '--yes');
+    await printed(cluster.url, 'compact', `${revision}`);
     await page.getByText(`The history before revision ${revision} has been compacted.`).waitFor();
     await awaitSameAsCommand(page, 'busy');
     await rows(page).locator('summary').click();

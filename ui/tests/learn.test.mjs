@@ -127,7 +127,7 @@ describe('learn', () => {
       for (const { sentence, parts } of await page.evaluate(stepThrough)) {
         const isDown = (node) => parts.some((part) => part.startsWith(`${node}: down`));
         const [, subject, verb] = /^(n\d) (\w+)/.exec(sentence) ?? [];
-        if (subject) assert.equal(isDown(subject), ['crashes', 'stops', 'loses'].includes(verb), `${name}: ${sentence}`);
+        if (subject) assert.equal(isDown(subject), ['dies', 'loses'].includes(verb), `${name}: ${sentence}`);
         if (verb === 'restarts') restarts += 1;
       }
       await close(page);
@@ -136,13 +136,13 @@ describe('learn', () => {
   });
 
   test('the step and the focus survive “Show every message”, a link and the next lesson', async () => {
-    const page = await open(url, 'learn?lesson=replicate-log-1');
-    await page.getByText(scenarios.find(({ name }) => name === 'replicate-log-1').about).waitFor();
+    const page = await open(url, 'learn?lesson=replicate-log-2');
+    await page.getByText(scenarios.find(({ name }) => name === 'replicate-log-2').about).waitFor();
     await page.getByRole('slider').fill('6');
     await page.getByText('Step 7 of').waitFor();
     const sentence = await page.locator('.caption').innerText();
     const showsAll = page.getByLabel('Show every message');
-    for (const address of [/&all&step=\d+$/, /log-1&step=7$/]) {
+    for (const address of [/&all&step=\d+$/, /log-2&step=7$/]) {
       await showsAll.press('Space');
       await page.waitForURL(address);
       await hasFocus(showsAll);
@@ -157,7 +157,7 @@ describe('learn', () => {
 
     await page.getByRole('slider').press('End');
     await button(page, 'Next lesson').press('Enter');
-    await page.getByText(scenarios.find(({ name }) => name === 'election-3').about).waitFor();
+    await page.getByText(scenarios.find(({ name }) => name === 'election-4').about).waitFor();
     await page.getByText('Step 1 of').waitFor();
     await hasFocus(button(page, 'Next'));
     await page.keyboard.press('Enter');

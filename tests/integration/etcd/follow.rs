@@ -314,7 +314,10 @@ fn a_refusal_of_the_source_is_named_and_a_restored_follower_can_be_forced() {
     run(&standby, "follow forward", 0);
     run(&standby, "put t1 v", 0);
     let refusal = run(&standby, "put t2 v", 1);
-    assert!(refusal.contains("the source has no room") && !refusal.contains("may have been"), "{refusal}");
+    assert!(
+        refusal.contains("the source is out of space") && !refusal.contains("may have been"),
+        "{refusal}"
+    );
     let (backup, data) = (standby.directory.path().join("backup"), standby.nodes[0].data());
     run(&standby, &format!("snapshot save {}", backup.display()), 0);
     standby.nodes[0].kill_and_empty();

@@ -59,7 +59,7 @@ fn a_member_that_receives_a_snapshot_adds_no_failure_tolerance() {
     let leader = cluster.leader();
     // A leader keeps its log for a member that it has heard within an election timeout, and no snapshot would be sent.
     until("the leader loses it", || {
-        cluster.nodes[leader].log().contains("peer does not answer").then_some(())
+        cluster.nodes[leader].log().contains("peer does not respond").then_some(())
     });
     for number in 0..24 {
         until("the write is taken", || {

@@ -85,7 +85,7 @@ fn a_leader_reports_that_a_peer_is_lost_and_found_again() {
     let told = |cluster: &Cluster, what: &str| {
         until(what, || cluster.nodes[leader].log().contains(what).then_some(()));
     };
-    told(&cluster, "peer does not answer");
+    told(&cluster, "peer does not respond");
     cluster.nodes[follower].go_on();
-    told(&cluster, "peer answers again");
+    told(&cluster, "peer responds again");
 }

@@ -106,7 +106,7 @@ impl<H: FollowHost> Round<'_, H> {
         // In etcd 3.5, only the latest alarm has an effect, although all of them are listed.
         if !self.source.refuses_writes().await? {
             return Err(FollowError::Blocked(
-                "the source takes writes in spite of the fence, as etcd 3.5 does after the alarm NOSPACE: make room there first".into(),
+                "the source takes writes in spite of the fence, as etcd 3.5 does after the alarm NOSPACE: free space there first".into(),
             ));
         }
         self.step(FollowStep::Drained(last)).await

@@ -231,7 +231,7 @@ impl Leading<'_> {
         self.measure_nearness(now);
         self.report_lost_peers(now, out);
         if self.leader.has_lost_quorum(self.node, now) {
-            return ControlFlow::Break("no majority answers");
+            return ControlFlow::Break("no majority responds");
         }
         self.before_heartbeat(now, out);
         self.start_transfers(now, out);

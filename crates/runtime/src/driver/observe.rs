@@ -244,8 +244,8 @@ impl Observer {
             }
             // A leader probes for the end of a follower's log with these, so they are routine.
             Observation::AppendRejected { .. } => {}
-            Observation::PeerFound { peer } => tracing::info!(peer = self.name(peer), "peer answers again"),
-            Observation::PeerLost { peer } => tracing::warn!(peer = self.name(peer), "peer does not answer"),
+            Observation::PeerFound { peer } => tracing::info!(peer = self.name(peer), "peer responds again"),
+            Observation::PeerLost { peer } => tracing::warn!(peer = self.name(peer), "peer does not respond"),
             Observation::PeerRoundTrip { peer, micros } => {
                 let rtt = Duration::from_micros(micros).as_secs_f64();
                 metrics.raft_peer_rtt_seconds.with_label_values(&[self.name(peer).as_str()]).set(rtt);

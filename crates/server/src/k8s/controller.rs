@@ -129,7 +129,7 @@ impl Controller {
             Err(error) if !was_away => {
                 tracing::warn!(%error, "scaling, rollouts and labels wait for the Kubernetes API");
             }
-            Ok(_) if was_away => tracing::info!("the Kubernetes API answers again"),
+            Ok(_) if was_away => tracing::info!("the Kubernetes API responds again"),
             Ok(_) | Err(_) => {}
         }
         if !looked.as_ref().is_err_and(KubeError::is_denial) {

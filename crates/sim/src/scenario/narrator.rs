@@ -408,7 +408,7 @@ impl Narrator {
             RoleName::Follower => match (before.map_or(role, |(role, _)| role), why) {
                 (_, "heard the leader") => return,
                 (RoleName::Follower, _) if old_term < term => format!("{me} adopts the higher term {term}"),
-                (_, "no majority answers") => format!("{me} steps down because no majority responds"),
+                (_, "no majority responds") => format!("{me} steps down because no majority responds"),
                 _ if old_term < term => format!("{me} sees the higher term {term} and becomes a follower"),
                 _ => format!("{me} is a follower in term {term} ({why})"),
             },

@@ -95,10 +95,10 @@ pub enum AccessError {
     #[error("too many leases")]
     TooManyLeases,
     /// Other users' outcomes leave no room for that of a request with an idempotency key.
-    #[error("no room to remember the outcome for the idempotency key")]
+    #[error("no capacity to keep the outcome of the idempotency key")]
     TooManyOutcomes,
     /// Outcomes that must stay for their ten minutes leave no room for another such one.
-    #[error("no room to remember the outcome for the idempotency key for ten minutes")]
+    #[error("no capacity to keep the outcome of the idempotency key for ten minutes")]
     TooManyPinned,
     /// Too many logins were ended lately.
     #[error(

@@ -37,7 +37,7 @@ async fn bounded<T>(kind: RequestKind, deadline: Instant, call: impl Call<T>) ->
     result.map_err(|error| match error {
         FollowError::Refused(kuberaft_core::kv::TxnError::QuotaExceeded) => RequestError::new(
             ErrorCode::NoSpace,
-            "the source has no room: its quota, a tenant's quota or its disk is full",
+            "the source is out of space: its quota, a tenant's quota or its disk is full",
         ),
         FollowError::Refused(error) => error.into(),
         FollowError::ReadOnly => AccessError::ReadOnly.into(),

@@ -113,7 +113,9 @@ impl Errands {
         work: impl FnOnce(&Self) -> Result<T, StorageError> + Send + 'static,
     ) -> Option<T> {
         let result = spawn_blocking(move || work(&self)).await.ok()?;
-        result.inspect_err(|error| tracing::debug!(%error, "an errand of the supervisor has failed")).ok()
+        result
+            .inspect_err(|error| tracing::debug!(%error, "a background task of the supervisor has failed"))
+            .ok()
     }
 
     fn measure_room(&self) -> Result<RoomMeasure, StorageError> {

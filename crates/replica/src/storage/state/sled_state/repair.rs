@@ -121,7 +121,7 @@ pub fn scrub_sled<S: CheckpointStore>(
         let floor_bytes = DiskBudget::new(store.reclaim.reserve_bytes).background_floor();
         let has_room = free_bytes(&store.data)? >= database.size_bytes()? + floor_bytes;
         if !has_room {
-            tracing::warn!(path = %database.path().display(), "not scrubbed: the disk has no room for a copy");
+            tracing::warn!(path = %database.path().display(), "not scrubbed: the disk has no space for a copy");
         }
         let is_wanted = has_room && !store.damaged.contains(&part);
         Ok::<_, StorageError>(is_wanted.then(|| (database.path().to_owned(), store.data.join(SCRUBBED))))
