@@ -2,12 +2,13 @@
 
 import { computed, effect, signal } from '@preact/signals';
 import { render } from 'preact';
-import { useEffect } from 'preact/hooks';
+import { useEffect, useRef } from 'preact/hooks';
 import { fragment } from './address';
 import { token } from './api';
 import { follow, isConnected, model } from './cluster/feed';
 import { called } from './cluster/model';
 import { ClusterView } from './cluster/view';
+import { reclaimFocus } from './focus';
 import { Health } from './health/view';
 import { KeysView } from './keys/view';
 import { LearnView } from './learn/view';
@@ -62,6 +63,13 @@ function Page() {
     document.documentElement.dataset['scheme'] = scheme.value;
     localStorage.setItem('scheme', scheme.value);
   }, [scheme.value]);
+  const main = useRef<HTMLElement>(null);
+  const shown = useRef(current.value);
+  useEffect(() => {
+    // A link inside a view is gone with it. After the first load, Tab begins at the top as usual.
+    if (shown.current !== current.value) reclaimFocus(main.current);
+    shown.current = current.value;
+  }, [current.value]);
   return (
     <>
       <header>
@@ -78,7 +86,7 @@ function Page() {
         </label>
         <Account />
       </header>
-      <main>
+      <main ref={main} tabIndex={-1}>
         <FailedLogout />
         {/* A scenario has a cluster of its own, which the banner would contradict. */}
         {tab !== 'learn' && <Health listsFindings={['overview', 'cluster'].includes(current.value)} />}

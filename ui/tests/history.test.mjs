@@ -84,6 +84,9 @@ describe('the history of a key', () => {
     fails = false;
     await awaitSameAsCommand(page, 'failing');
     assert.equal(await page.getByRole('alert').count(), 0);
+    await page.route('**/v1/kv?*revision=*', (route) => route.abort(), { times: 1 });
+    await rows(page).locator('summary').click();
+    await rows(page).locator('pre', { hasText: 'value' }).waitFor();
     await close(page);
   });
 });

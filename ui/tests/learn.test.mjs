@@ -135,6 +135,19 @@ describe('learn', () => {
     assert.equal(restarts, 3);
   });
 
+  test('a cut in one direction is drawn as one, and a lesson ends with the roles of its scenario', async () => {
+    const page = await open(url, 'learn?lesson=election-3');
+    await page.getByRole('button', { name: /^n2 has lost touch .*, but the message is lost/ }).click();
+    await page.getByText('only from n2').nth(1).waitFor();
+    await inEveryLook(page, 'learn-one-way');
+    await choose(page, scenarios.find(({ name }) => name === 'election-1'));
+    await page.getByRole('slider').press('End');
+    await page.locator('.disc.follower').nth(1).waitFor();
+    await page.getByRole('link', { name: 'Continue in the playground' }).press('Enter');
+    await hasFocus(page.getByRole('main'));
+    await close(page);
+  });
+
   test('the step and the focus survive “Show every message”, a link and the next lesson', async () => {
     const page = await open(url, 'learn?lesson=replicate-log-2');
     await page.getByText(scenarios.find(({ name }) => name === 'replicate-log-2').about).waitFor();

@@ -185,6 +185,7 @@ describe('five nodes of kuberaft dev', () => {
     }
     const reads = await dots('.dot[title=ReadIndexAt]');
     await until('more reads are drawn', async () => (await fetch(`${follower.url}/v1/kv/none`)) && (await dots('.dot[title=ReadIndexAt]')) > reads + 2);
+    assert.equal(await dots('.dot[title=StateDigests]'), 0);
     const lines = await page.locator('.messages li').allInnerTexts();
     assert.deepEqual(lines.filter((line) => !/Append/.test(line)), []);
     assert.ok(lines.filter((line) => line.includes('AppendEntries')).length >= 4, lines.join('\n'));
@@ -216,6 +217,7 @@ describe('five nodes of kuberaft dev', () => {
     await button(page.getByRole('dialog'), 'Remove').dblclick();
     await page.getByText('Remove: done.').waitFor();
     assert.deepEqual(changes, ['POST', 'DELETE']);
+    await hasFocus(page.getByText('Remove: done.'));
     await close(page);
   });
 });

@@ -51,6 +51,8 @@ function flush(): void {
 
 function hear(report: Report, at: number): void {
   if (report.kind === 'sent') {
+    // All members compare digests with each other all the time, which is no part of Raft and would hide what is.
+    if ((report as Sent).message === 'StateDigests') return;
     const from = report.node_id ?? report.name;
     const sent = asShown(from, report as Sent & Report);
     for (const watcher of watchers) watcher(from, sent);

@@ -70,7 +70,7 @@ export class Flights {
 
 /** How a message looks: questions, what was accepted, what was refused, and the pulse. */
 export function toneOf(message: string): Tone {
-  if (/^Heartbeat|StateDigests/.test(message)) return 'beat';
+  if (message.startsWith('Heartbeat')) return 'beat';
   if (/Refused|Rejected|Removed|LostData/.test(message)) return 'no';
   return /Granted|Appended|ReadIndexAt|Forwarded|LeaseAnswer/.test(message) ? 'yes' : 'ask';
 }

@@ -73,6 +73,8 @@ export interface Edge {
   from: number;
   to: number;
   state: 'led' | 'idle' | 'cut';
+  /** The sender's name, if only one direction is cut. */
+  onlyFrom?: string | undefined;
 }
 
 interface RingProps {
@@ -94,12 +96,13 @@ export function Ring({ discs, edges, flights, arrows = [], heightRem, label, chi
   return (
     <div class="ring" style={{ aspectRatio: `${width} / ${height}`, width: `min(100%, ${Math.min((heightRem * width) / height, width / 11)}rem)` }}>
       <svg viewBox={`${left} ${top} ${width} ${height}`} role={isInteractive ? 'group' : 'img'} aria-label={label}>
-        {edges.map(({ from, to, state }) => {
+        {edges.map(({ from, to, state, onlyFrom }) => {
           const [a, b] = [at[from]!, at[to]!];
           return (
             <g key={`${from}-${to}`} class={`edge ${state}`}>
               <line x1={a.x} y1={a.y} x2={b.x} y2={b.y} />
               {state === 'cut' && <text x={(a.x + b.x) / 2} y={(a.y + b.y) / 2 + 6}>✕</text>}
+              {onlyFrom && <text class="way" x={(a.x + b.x) / 2} y={(a.y + b.y) / 2 - 14}>{`only from ${onlyFrom}`}</text>}
             </g>
           );
         })}

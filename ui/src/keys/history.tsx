@@ -139,8 +139,19 @@ function EarlierValue({ name, revision }: { name: Text; revision: number }): JSX
   const bytes = useSignal<Uint8Array | null>(null);
   const error = useSignal('');
   useEffect(() => {
-    read(name, revision).then((value) => { bytes.value = value?.bytes ?? null; }, ({ message }: Refused) => { error.value = message; });
+    let isOver = false;
+    const load = async (): Promise<void> => {
+      try {
+        bytes.value = (await read(name, revision))?.bytes ?? null;
+      } catch (caught) {
+        error.value = (caught as Refused).message;
+        await sleep(REFRESH_MS);
+        if (!isOver) await load();
+      }
+    };
+    void load();
+    return () => { isOver = true; };
   }, [idOf(name), revision, bytes, error]);
-  if (error.value) return <p role="alert" class="bad">{`Cannot read this value: ${error.value}`}</p>;
-  return bytes.value ? <ValueView bytes={bytes.value} /> : <p class="soft">Loading…</p>;
+  if (bytes.value) return <ValueView bytes={bytes.value} />;
+  return error.value ? <p role="alert" class="bad">{`Cannot read this value: ${error.value}`}</p> : <p class="soft">Loading…</p>;
 }

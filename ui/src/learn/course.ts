@@ -37,6 +37,9 @@ export function abridged(story: Story, topics: Topic[]): Abridged {
     told.add(step.sentence);
   }
   const kept = new Set(chosen.values());
+  // The last picture must have the roles with which the story ends.
+  const changesRole = ({ nodes }: Step, at: number): boolean => nodes.some(({ role }, node) => role !== story.steps[at - 1]?.nodes[node]!.role);
+  kept.add(story.steps.findLast(changesRole)!);
   const steps: Step[] = [];
   for (const step of story.steps) {
     if (kept.has(step)) steps.push({ ...step, checks: [] });

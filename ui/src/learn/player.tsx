@@ -73,8 +73,8 @@ function Stage({ story: { names, showsLogs, contents }, step: { nodes, movement,
   const moves = (kind: Movement['kind'], at: number) => movement.kind === kind && 'node' in movement && movement.node === at;
   const discs = nodes.map(({ role, term }, at) => ({ id: String(at), name: names[at]!, role, term: role === 'down' || role === 'silent' || term === 0 ? null : term, isLit: moves('node', at) }));
   const edges = nodes.flatMap((_, from) => nodes.slice(0, from).map((__, to): Edge => {
-    const isCut = cutLinks.some((link) => Math.max(link.from, link.to) === from && Math.min(link.from, link.to) === to);
-    return { from, to, state: isCut ? 'cut' : 'idle' };
+    const cuts = cutLinks.filter((link) => Math.max(link.from, link.to) === from && Math.min(link.from, link.to) === to);
+    return { from, to, state: cuts.length > 0 ? 'cut' : 'idle', onlyFrom: cuts.length === 1 ? names[cuts[0]!.from] : undefined };
   }));
   const logs = nodes.map(({ log, commit, applied }, at) => ({
     name: names[at]!, last: log.length, commit, applied, terms: log.map((term, index) => ({ term, index: index + 1 })), isLit: moves('log', at),

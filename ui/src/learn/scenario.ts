@@ -54,7 +54,9 @@ export function storyOf(trace: Trace): Story {
       const before = nodes;
       nodes = advance(nodes, step);
       const movement = step.detail ? null : movementOf(trace.steps, at, client);
-      const sentence = sentenceOf(step.text);
+      // A decision is drawn as the response that carries it, which the decision's own words know nothing of.
+      const isResponseLost = step.kind === 'vote' && movement?.kind === 'message' && movement.messages.every(({ isLost }) => isLost);
+      const sentence = sentenceOf(step.text + (isResponseLost ? ', but the message is lost' : ''));
       // Retries teach nothing new.
       if (movement && sentence !== steps.at(-1)?.sentence) steps.push({ topic: topicOf(step, movement, before, nodes), chapter, sentence, movement, nodes, cutLinks, checks: [] });
     }

@@ -1,7 +1,7 @@
 // The members in a table, and changes of them where this port and this visitor may make them.
 
 import { useSignal } from '@preact/signals';
-import { useRef } from 'preact/hooks';
+import { useEffect, useRef } from 'preact/hooks';
 import { type Refused, post } from '../api';
 import { isConnected, model } from '../cluster/feed';
 import { type Member, called, leaderOf, listed } from '../cluster/model';
@@ -29,6 +29,9 @@ const FIGURES = [['Term', 'term'], ['Committed', 'commit_index'], ['Applied', 'a
 export function MembersView() {
   const asked = useSignal<Action | null>(null);
   const told = useSignal('');
+  const result = useRef<HTMLOutputElement>(null);
+  // The button that began a change is gone soon after it, and would take the focus with it.
+  useEffect(() => { if (told.value && !asked.value) result.current?.focus(); }, [told.value, asked.value]);
   const known = model.value;
   const members = listed(known);
   const leader = leaderOf(known);
@@ -69,7 +72,7 @@ export function MembersView() {
         </table>
       </div>
       {isConnected.value && rollback && !rollback.settled && <p class="soft rollback">{rollback.summary}</p>}
-      <output aria-live="polite">{told.value}</output>
+      <output ref={result} tabIndex={-1} aria-live="polite">{told.value}</output>
       {!mayChange && identity.value.enabled && <p class="soft">Only users with the role <code>root</code> can change members.</p>}
       {mayChange === false && !identity.value.enabled && <p class="soft">To change members, open the client port as an administrator, or from the node’s own machine (for example through a port-forward).</p>}
       {mayChange && obstacle && <p class="soft">{`Members cannot be changed while ${obstacle}.`}</p>}

@@ -1,9 +1,10 @@
 //! Samples of the messages that this node sends, for those who watch Raft happen.
 //!
 //! While nobody watches, a message costs one comparison. While somebody does, elections are shown whole, and of the rest
-//! about 75 messages a second: each sample says how many were left out before it. Heartbeats and entries each have a share of
+//! at most about 100 messages a second: each sample says how many were left out before it. Heartbeats and entries each have a share of
 //! their own, so that neither they nor reads crowd out a write.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -17,7 +18,9 @@ use tokio::sync::broadcast;
 use super::events::unix_ms;
 use super::{Send, SendSnapshot, clock};
 
-/// Time between two samples of heartbeats, and on average between two of other messages, in microseconds.
+/// Time between two samples of the heartbeats to one peer, in microseconds.
+const HEARTBEAT_INTERVAL_MICROS: u64 = 150_000;
+/// Average time between two samples of other messages, in microseconds.
 const INTERVAL_MICROS: u64 = 40_000;
 /// Other messages that may come at once: a leader sends an entry to all followers in one moment.
 const BURST: u64 = MEMBERS_MAX as u64;
@@ -53,10 +56,23 @@ struct SampleState {
 
 #[derive(Debug, Default)]
 struct Paces {
-    heartbeats: Pace,
+    /// When each peer's next heartbeat may be shown. A leader sends them all in one moment, so a shared pace would always
+    /// show the same peer's.
+    heartbeats: BTreeMap<NodeId, Instant>,
     entries: Pace,
     others: Pace,
     left_out: u64,
+}
+
+impl Paces {
+    fn allows_heartbeat(&mut self, now: Instant, to: NodeId) -> bool {
+        self.heartbeats.retain(|_, next| *next > now);
+        if self.heartbeats.contains_key(&to) {
+            return false;
+        }
+        self.heartbeats.insert(to, Instant(now.0 + HEARTBEAT_INTERVAL_MICROS));
+        true
+    }
 }
 
 /// Spreads samples over time: the generic cell rate algorithm (ITU-T I.371).
@@ -67,9 +83,9 @@ struct Pace {
 }
 
 impl Pace {
-    /// Whether one may come now, if up to `burst` may come before their time.
-    fn allows(&mut self, now: Instant, burst: u64) -> bool {
-        if self.next.0 > now.0 + burst * INTERVAL_MICROS {
+    /// Whether one may come now, if up to `BURST` may come at once.
+    fn allows(&mut self, now: Instant) -> bool {
+        if self.next.0 > now.0 + (BURST - 1) * INTERVAL_MICROS {
             return false;
         }
         self.next = Instant(self.next.0.max(now.0) + INTERVAL_MICROS);
@@ -137,9 +153,9 @@ impl Samples {
         let mut paces = self.0.paces.lock();
         let is_due = match summary.message {
             _ if always => true,
-            "Heartbeat" | "HeartbeatReply" => paces.heartbeats.allows(now, 0),
-            "AppendEntries" => paces.entries.allows(now, BURST - 1),
-            _ => paces.others.allows(now, BURST - 1),
+            "Heartbeat" | "HeartbeatReply" => paces.allows_heartbeat(now, to),
+            "AppendEntries" => paces.entries.allows(now),
+            _ => paces.others.allows(now),
         };
         if !is_due {
             paces.left_out += 1;
@@ -232,7 +248,7 @@ mod tests {
             terms.extend((sample.summary.message == "VoteRefused").then_some(sample.summary.term));
         }
         assert_eq!(terms, [5, 6, 7].map(|term| Some(Term(term))));
-        assert!(left_out > 0, "100 messages at once are more than one in 40 ms");
+        assert!(left_out > 0, "100 messages at once are more than one in 150 ms");
     }
 
     #[tokio::test]
@@ -246,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_shown_for_every_follower_beside_reads() {
+    fn an_entry_and_a_heartbeat_are_shown_for_every_follower_beside_reads() {
         let samples = Samples::default();
         let mut stream = samples.follow();
         let take = |message, to| {
@@ -258,9 +274,17 @@ mod tests {
         }
         for follower in 2..=9 {
             take("AppendEntries", follower);
+            take("Heartbeat", follower);
+            take("Heartbeat", follower);
         }
-        let shown = std::iter::from_fn(|| stream.receiver.try_recv().ok());
-        assert_eq!(shown.filter(|sample| sample.summary.message == "AppendEntries").count(), 8);
+        let shown: Vec<_> = std::iter::from_fn(|| stream.receiver.try_recv().ok()).collect();
+        for message in ["AppendEntries", "Heartbeat"] {
+            assert_eq!(
+                shown.iter().filter(|sample| sample.summary.message == message).count(),
+                8,
+                "{message}"
+            );
+        }
     }
 
     #[test]

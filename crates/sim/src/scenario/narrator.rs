@@ -425,7 +425,15 @@ impl Narrator {
     fn vote_answered(&mut self, node: usize, to: NodeId, term: Term, pre_vote: bool, answer: VoteAnswer) {
         let (me, to) = (name(node), format!("n{}", to.0));
         let what = if pre_vote { "pre-vote" } else { "vote" };
+        let leads = self.roles.get(&node).is_some_and(|(role, _)| *role == RoleName::Leader);
         let text = match answer {
+            // A leader ignores such requests for as long as a majority responds to it.
+            VoteAnswer::Granted if pre_vote && leads => {
+                format!("{me} has lost touch with its followers, and grants {to} a pre-vote for term {term}")
+            }
+            VoteAnswer::LeaderAlive if leads => {
+                format!("{me} ignores {to}'s {what} request because it is the leader")
+            }
             VoteAnswer::Granted if pre_vote => format!("{me} grants {to} a pre-vote for term {term}"),
             VoteAnswer::Granted => {
                 self.waiting_since.insert(node, self.now);

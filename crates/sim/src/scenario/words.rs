@@ -35,7 +35,15 @@ pub(super) fn said(message: &Message) -> String {
         Signal::RoundEcho { .. } => acknowledges_heartbeat(),
         Signal::Announce { index, .. } => format!("announces to {to} that it has entry {index} on disk"),
         Signal::Forward { .. } => format!("forwards a write to {to}"),
-        Signal::Forwarded { .. } => format!("responds to the write that {to} forwarded"),
+        Signal::Forwarded { answers } => match answers.last() {
+            Some((_, Ok(position))) => {
+                format!(
+                    "notifies {to} that its write is entry {}, which is not committed yet",
+                    position.index
+                )
+            }
+            _ => format!("refuses the write that {to} forwarded"),
+        },
         Signal::ReadIndex { .. } => format!("asks {to} for a read index"),
         Signal::ReadIndexAt { index, .. } => format!("sends {to} the read index {index}"),
         Signal::ReadIndexRefused { .. } => format!("denies {to} a read index"),

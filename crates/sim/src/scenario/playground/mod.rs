@@ -166,6 +166,9 @@ impl Playground {
                 cluster.expire_timer(node);
                 format!("you make {}'s timer expire", name(node))
             }
+            LearnerAction::Expire(node) if cluster.applied(node).is_some() => {
+                format!("{} is still starting, and has no timer yet", name(node))
+            }
             LearnerAction::Stop(node) | LearnerAction::Expire(node) => {
                 format!("{} is not running", name(node))
             }

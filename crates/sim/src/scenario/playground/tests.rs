@@ -173,3 +173,13 @@ fn a_rejection_is_narrated_with_the_reason_of_the_core() {
     assert!(says(&deposed, "n3 rejects the AppendEntries from n2 because n2 has an older term than 3"));
     assert!(!says(&deposed, "from n2 because it lacks"));
 }
+
+#[test]
+fn a_leader_and_a_starting_node_are_narrated_as_such() {
+    assert!(says(&record("800000.write.3.f", 900_000), "its write is entry 3, which is not committed yet"));
+    assert!(says(
+        &record("600000.expire.1", 700_000),
+        "n2 ignores n1's pre-vote request because it is the leader"
+    ));
+    assert!(says(&record("600000.stop.1,700000.start.1,700001.expire.1", 800_000), "n1 is still starting"));
+}
