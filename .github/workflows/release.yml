@@ -41,7 +41,7 @@ jobs:
     needs: version
     uses: ./.github/workflows/suites.yml
     with:
-      selection: --only kube-dockerfile,upgrade-*
+      selection: --only kube-dockerfile,helm-replay-all,upgrade-*
 
   programs:
     needs: [version, test, image-and-upgrades]

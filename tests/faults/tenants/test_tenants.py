@@ -4,14 +4,13 @@ import fnmatch
 import resource
 
 import pytest
-from harness.tenants.cases import Case, mismatches, sample, separate
+from harness.tenants.cases import Case, mismatches, separate
 from harness.tenants.loads import LOADS
 from harness.tenants.node import CHART, PATIENCE_SECONDS
 
 from .trial import Result, alone, together
 
 CASES = [case for load in LOADS for case in separate(load)]
-SAMPLE = sample(CASES)
 
 
 @pytest.fixture
@@ -23,7 +22,8 @@ def patience_s(pytestconfig) -> int:
 def marks(case: Case) -> list[pytest.MarkDecorator]:
     if case.is_long:
         return [pytest.mark.long]
-    return [pytest.mark.quick] if case in SAMPLE else []
+    # One case shows on every merge that the harness works.
+    return [pytest.mark.quick] if case is CASES[0] else []
 
 
 def judge(result: Result) -> None:

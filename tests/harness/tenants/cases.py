@@ -55,14 +55,3 @@ def separate(load: Load) -> list[Case]:
     """The same, but the first user must fill the resource with each protocol alone."""
     first, *others = combined(load)
     return [first._replace(protocols=(protocol,)) for protocol in load.protocols] + others
-
-
-def sample(cases: list[Case]) -> list[Case]:
-    """One case of each load, preferably a quick one that fills its resource. The protocols and users take turns."""
-    chosen = []
-    for turn, load in enumerate(LOADS):
-        own = [case for case in cases if case.load is load]
-        quick = [case for case in own if not case.is_long]
-        if candidates := [case for case in quick if case.is_entitled] or quick or own:
-            chosen.append(candidates[turn % len(candidates)])
-    return chosen

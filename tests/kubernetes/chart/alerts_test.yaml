@@ -1,5 +1,5 @@
 # promtool unit tests: each alert fires when it should and is silent on a healthy cluster.
-# releases.py repeats them with several releases, and takes the first case for the healthy ones.
+# releases.py runs each with only the rules that it checks, repeats it with several releases, and takes the first case for the healthy ones.
 rule_files: [../../../charts/kuberaft/alerts/*.yaml]
 evaluation_interval: 15s
 tests:

@@ -3,7 +3,7 @@
 
 usage: tests/kubernetes/chart/releases.py
 
-Loads the rendered rules of three releases into promtool, and repeats each case of alerts_test.yaml twice. First the
+Runs each case of alerts_test.yaml in promtool, and repeats it twice with the rendered rules of three releases. First the
 fault is in one release while the others are healthy, and only that one may alert. Then it is in all three, and each
 must alert once, with its own `namespace` and `release` labels for Alertmanager to route by.
 The same goes for releases of one name that differ only in `metrics.cluster`.
@@ -96,7 +96,11 @@ def write_suites(folder, cases):
     healthy = cases[0]
     rendered = {release: rules(*release) for release in RELEASES + NAMESAKES}
     first = NAMESAKES[:1]
+    groups = [group for path in sorted(Path(CHART, "alerts").glob("*.yaml")) for group in load(path)["groups"]]
+    unrendered = {"unrendered": [rule for group in groups for rule in group["rules"]]}
     for case in cases:
+        yield write_suite(folder, [case], unrendered)
+
         tests = [with_fault_in(faulty, RELEASES, case, healthy) for faulty in (RELEASES[:1], RELEASES)]
         yield write_suite(folder, tests, {release: rendered[release] for release in RELEASES})
 

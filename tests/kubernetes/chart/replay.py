@@ -127,14 +127,9 @@ def possible_runs(use: str, recording: Recording) -> list[Run]:
     return [run for run in runs if len(accepted(recording, run)) > scene + 1]
 
 
-def sample(runs: list[Run], excused: set[Run]) -> list[Run]:
-    """Picks among a use's runs by its name, so that another use changes nothing. An excuse must show that it is needed."""
-    use = runs[0].use
-    number = zlib.crc32(use.encode())
-    if use in REGRESSIONS:
-        return [run for run in runs if run.helm == HELMS[number % len(HELMS)]]
-    runs = [run for run in runs if run in excused] or runs
-    return [runs[number % len(runs)]]
+def sample(runs: list[Run]) -> list[Run]:
+    """Returns a regression's runs with one Helm. Its name picks that, so that another use changes nothing."""
+    return [run for run in runs if run.use in REGRESSIONS and run.helm == HELMS[zlib.crc32(run.use.encode()) % len(HELMS)]]
 
 
 def difference(taken: list[tuple[str, Outcome]], promised: list[Outcome]) -> tuple[int, str] | None:
@@ -163,7 +158,7 @@ def replay(stage: Stage, arguments: argparse.Namespace) -> None:
             problems.append(f"'{use}' is excused, but is not replayed from {origins}")
     runs = []
     for use in filter(re.compile(arguments.only).search, USES):
-        runs += sample(possible[use], excused) if arguments.sample and possible[use] else possible[use]
+        runs += sample(possible[use]) if arguments.sample else possible[use]
     if not runs:
         raise Failed(f"no use matches '{arguments.only}'")
 
@@ -190,7 +185,7 @@ def replay(stage: Stage, arguments: argparse.Namespace) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--record", metavar="COMMIT", help="record what the chart of this release does")
-    parser.add_argument("--sample", action="store_true", help="replay most uses with only one Helm, and from one origin")
+    parser.add_argument("--sample", action="store_true", help="replay only the uses that have broken once, with one Helm")
     parser.add_argument("--only", metavar="REGEX", default="", help="replay or record only the uses with such a name")
     parser.add_argument("--chart", metavar="COMMIT", help="replay with this commit's chart, instead of the working tree's")
     arguments = parser.parse_args()

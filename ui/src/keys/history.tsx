@@ -4,8 +4,9 @@ import { useSignal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { type Refused, askJson } from '../api';
+import { isConnected } from '../cluster/feed';
 import { size, whole } from '../format';
-import { outage } from '../health/availability';
+import { readsStale } from '../health/availability';
 import { DENIED_MS, sleep } from '../polling';
 import type { Schemas } from '../schemas';
 import { read } from './access';
@@ -61,7 +62,8 @@ function previewOf(value: Text): string {
 
 /** Returns `known` with the next page of changes. */
 async function extend(name: Text, known: Loaded | null, signal: AbortSignal): Promise<Loaded> {
-  const page = await askJson<HistoryPage>(`/v1/history?key=${encoded(name)}${known ? `&since=${known.through}` : ''}`, { signal });
+  const query = `key=${encoded(name)}${known ? `&since=${known.through}` : ''}${readsStale.peek() ? '&consistency=stale' : ''}`;
+  const page = await askJson<HistoryPage>(`/v1/history?${query}`, { signal });
   // Only the node knows which of the earlier changes a compaction has kept.
   if (known && page.compact_revision !== known.compactRevision) return extend(name, null, signal);
   const added = page.events.map(({ revision, changes: [change] }): Change => {
@@ -82,7 +84,7 @@ function Changes({ name }: { name: Text }): JSX.Element {
   const rows = useSignal(ROWS_AT_ONCE);
   useEffect(() => {
     // The request would wait for its timeout, and hold one of the browser's six connections.
-    if (outage.value) return undefined;
+    if (!isConnected.value) return undefined;
     const stop = new AbortController();
     /** Returns how long to wait before the next page. */
     const load = async (): Promise<number> => {
@@ -104,9 +106,9 @@ function Changes({ name }: { name: Text }): JSX.Element {
       while (!stop.signal.aborted) await sleep(await load());
     })();
     return () => stop.abort();
-  }, [idOf(name), loaded, error, outage.value]);
+  }, [idOf(name), loaded, error, isConnected.value, readsStale.value]);
   const known = loaded.value;
-  const problem = outage.value ? `${outage.value}.` : error.value;
+  const problem = isConnected.value ? error.value : 'The node is not responding.';
   const hidden = (known?.changes.length ?? 0) - rows.value;
   return (
     <>

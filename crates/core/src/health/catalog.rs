@@ -41,9 +41,9 @@ findings! {
     NoLeader "no_leader" Critical "repair/down.md#there-is-no-leader" "There is no leader."
         "Writes and linearizable reads fail until a majority elects one.";
     QuotaExceeded "quota_exceeded" Critical "repair/full.md#it-is-full" "The store has reached its quota."
-        "New data is rejected. Delete keys, or raise --quota-bytes on all members.";
+        "New data is rejected. Free space in the store, or raise --quota-bytes on all members.";
     MemoryQuotaExceeded "memory_quota_exceeded" Critical "repair/full.md#it-is-full" "The store has reached its memory quota."
-        "New data is rejected. Delete keys, or give all members more memory and raise --memory-quota-bytes.";
+        "New data is rejected. Free space in the store, or give all members more memory and raise --memory-quota-bytes.";
     AlarmRaised "alarm_raised" Critical "repair/full.md#it-is-full" "An administrator has raised the NOSPACE alarm."
         "New data is rejected until “etcdctl alarm disarm” clears it.";
     Fenced "fenced" Critical "repair/fix-standby.md#a-cluster-is-fenced" "This cluster is fenced."
@@ -91,9 +91,9 @@ findings! {
     QuotaTooSmall "quota_too_small" Warning "changing-values.md#less-memory-or-a-lower-quota" "The data exceeds a quota of {}."
         "New data would be rejected if it became the leader. Give it more memory or a higher quota, or delete keys.";
     NearQuota "near_quota" Warning "repair/full.md#it-is-full" "The store is near its quota."
-        "At the quota, new data is rejected. Delete keys, or raise --quota-bytes on all members.";
+        "At the quota, new data is rejected. Free space in the store, or raise --quota-bytes on all members.";
     NearMemoryQuota "near_memory_quota" Warning "repair/full.md#it-is-full" "The store is near its memory quota."
-        "At the quota, new data is rejected. Delete keys, or give all members more memory and raise --memory-quota-bytes.";
+        "At the quota, new data is rejected. Free space in the store, or give all members more memory and raise --memory-quota-bytes.";
     TenantNearQuota "tenant_near_quota" Warning "access.md" "A tenant is near its quota."
         "Writes that would exceed it are rejected. “kuberaft quota list” shows which one it is.";
     AccessNotApplied "access_not_applied" Warning "troubleshooting.md#declared-access-is-not-applied" "The declared users and roles cannot be applied."

@@ -248,11 +248,9 @@ impl Observer {
             Observation::PeerLost { peer } => tracing::warn!(peer = self.name(peer), "peer does not respond"),
             Observation::PeerRoundTrip { peer, micros } => {
                 let rtt = Duration::from_micros(micros).as_secs_f64();
-                metrics.raft_peer_rtt_seconds.with_label_values(&[self.name(peer).as_str()]).set(rtt);
-                metrics
-                    .etcd_network_peer_round_trip_time_seconds
-                    .with_label_values(&[self.name(peer)])
-                    .observe(rtt);
+                let labels = [self.name(peer)];
+                metrics.raft_peer_rtt_seconds.with_label_values(&labels).set(rtt);
+                metrics.etcd_network_peer_round_trip_time_seconds.with_label_values(&labels).observe(rtt);
             }
             Observation::Committed { micros, .. } => {
                 metrics.raft_commit_duration_seconds.observe(Duration::from_micros(micros).as_secs_f64());

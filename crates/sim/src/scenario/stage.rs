@@ -176,19 +176,17 @@ impl Stage {
     fn state(&self, node: usize) -> NodeState {
         let number = node + 1;
         let applied = self.cluster.applied(node).unwrap_or_default().0;
-        match self.cluster.status(node) {
-            Some(status) => NodeState {
-                node: number,
-                role: status.role.as_str(),
-                term: status.term.0,
-                last: status.last_log_index.0,
-                commit: status.commit_index.0,
-                applied,
-            },
-            None => {
-                let role = if self.cluster.applied(node).is_some() { "starting" } else { "down" };
-                NodeState { node: number, role, term: 0, last: 0, commit: 0, applied }
-            }
+        let Some(status) = self.cluster.status(node) else {
+            let role = if self.cluster.applied(node).is_some() { "starting" } else { "down" };
+            return NodeState { node: number, role, term: 0, last: 0, commit: 0, applied };
+        };
+        NodeState {
+            node: number,
+            role: status.role.as_str(),
+            term: status.term.0,
+            last: status.last_log_index.0,
+            commit: status.commit_index.0,
+            applied,
         }
     }
 

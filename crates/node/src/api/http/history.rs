@@ -13,10 +13,14 @@ use super::watch::change_entry;
 use super::{Call, HttpResult, Problem};
 
 pub(super) async fn history(call: &Call, request: Request) -> HttpResult {
-    let parameters = Parameters::parse(request.uri().query(), &["key", "since", "timeout"])?;
+    let parameters = Parameters::parse(request.uri().query(), &["key", "since", "consistency", "timeout"])?;
     let deadline = call.time(parameters.timeout).deadline();
     let key = parameters.key.ok_or_else(|| Problem::bad_request("the parameter `key` is required"))?;
-    let mut found = call.service.keys.history(&call.permit, key, parameters.since, deadline).await?;
+    let mut found = call
+        .service
+        .keys
+        .history(&call.permit, key, parameters.since, parameters.consistency, deadline)
+        .await?;
     let rows: Vec<_> =
         found.oldest.iter_mut().chain(found.changes.iter_mut().filter_map(RowChange::valued_row)).collect();
     let share = reserve_for(&call.service, &call.permit, rows, false, deadline).await?;

@@ -45,13 +45,11 @@ impl KeyOps {
         permit: &Permit,
         key: Bytes,
         since: Option<Revision>,
+        consistency: Consistency,
         deadline: Instant,
     ) -> Result<KeyHistory, RequestError> {
         self.validate_key(&key)?;
-        let view = self
-            .reading(permit, &Keys::One(key.clone()), Consistency::Linearizable, true, deadline)
-            .await?
-            .view();
+        let view = self.reading(permit, &Keys::One(key.clone()), consistency, true, deadline).await?.view();
         let changes =
             view.changes_after(since.unwrap_or_default().max(view.compact_revision()).min(view.revision()));
         permit.trace.note(|notes| notes.read(&Keys::One(key.clone()), changes));
