@@ -6,7 +6,7 @@ usage: tests/kubernetes/chart/rendered.py [--update]
 Each rendering is compared with golden/NAME.yaml, which holds only what is unlike the default rendering; that one is
 k8s/kuberaft.yaml itself. A file that begins with "# On top of: a, b" is rendered with those options, too, and compared with
 what they give without it. --update writes these files again. Both Helm 3 and Helm 4 render (helm and helm4 on PATH). All
-manifests, those in docs/ too, are checked against the Kubernetes API of every supported version, and against the types
+manifests, those in docs/ too, are checked against the API of the oldest and newest Kubernetes, and against the types
 of the Prometheus operator and of cert-manager; a field that is not known there is an error.
 """
 
@@ -285,7 +285,8 @@ class Types:
         utils.schema_contents = functools.lru_cache(maxsize=None)(utils.schema_contents)
         self.kubernetes = kubernetes_validate
         parsed = [tuple(map(int, version.split(".")[:2])) for version in utils.all_versions()]
-        self.versions = [f"{major}.{minor}" for major, minor in parsed if (major, minor) >= KUBE_OLDEST]
+        # Kubernetes never brings back what it has removed, so what the oldest and the newest accept is valid in between.
+        self.versions = [f"{major}.{minor}" for major, minor in (KUBE_OLDEST, max(parsed))]
         self.refusals = (utils.ValidationError, utils.SchemaNotFoundError)
         self.seen = {}
 

@@ -60,6 +60,7 @@ def deployment(pytestconfig):
 @pytest.fixture
 def test(request, deployment):
     """Yields the deployment, and clears it after a failure."""
+    deployment.is_last_row = request.node is request.session.items[-1]
     yield deployment
     if not getattr(request.node, "has_failed", False):
         return

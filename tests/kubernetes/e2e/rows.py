@@ -11,6 +11,8 @@ class Test:
 
     def __init__(self, cluster, load, environment):
         self.cluster, self.load, self.environment = cluster, load, environment
+        # The last row need not restore what it has changed.
+        self.is_last_row = False
 
     def measured(self, name):
         return Measured(self.load, self.cluster, name)

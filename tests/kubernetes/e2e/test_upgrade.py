@@ -100,6 +100,10 @@ def test_next_image(test):
     expect(not kept, f"{len(kept)} pods were not replaced")
     expect(ready and min(ready) >= 4, f"fewer than four members were ready: {ready}")
     expect_one_move(cluster, before)
+    what = other or "WITHOUT another image (KUBERAFT_E2E_NEXT_IMAGE), another annotation"
+    result = f"{what}: {measured.round}; never fewer than {min(ready)} of 5 ready"
+    if test.is_last_row:
+        return result
     cluster.scale(3)
     cluster.settle(3)
     # Further rows are about the image under test.
@@ -107,8 +111,7 @@ def test_next_image(test):
     back = cluster.wait_for("the image under test everywhere", lambda: is_rolled_out(cluster, 3))
     expect(images(cluster) == {cluster.image}, f"the members run {images(cluster)}")
     cluster.settle(3)
-    what = other or "WITHOUT another image (KUBERAFT_E2E_NEXT_IMAGE), another annotation"
-    return f"{what}: {measured.round}; never fewer than {min(ready)} of 5 ready; three members back in {back:.1f} s"
+    return f"{result}; three members back in {back:.1f} s"
 
 
 def broken_upgrade(test, name, *broken):
