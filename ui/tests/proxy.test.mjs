@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, request } from 'node:http';
-import { pipeline } from 'node:stream';
 import { after, before, describe, test } from 'node:test';
 import { button, close, open, row, says, visit } from './browser.mjs';
 import { Cluster, until } from './cluster.mjs';
@@ -26,9 +25,12 @@ describe('below a proxy’s path', () => {
         return;
       }
       const forwarded = request(cluster.url, { path, method, headers }, (response) => {
-        pipeline(response, outgoing.writeHead(response.statusCode, response.headers), () => {});
+        response.on('error', () => outgoing.destroy());
+        response.pipe(outgoing.writeHead(response.statusCode, response.headers));
       });
       forwarded.on('error', () => outgoing.destroy());
+      // A page that is left drops its requests, some of them before the node has responded.
+      outgoing.on('close', () => forwarded.destroy());
       incoming.pipe(forwarded);
     }).listen(0, '127.0.0.1');
     await once(proxy, 'listening');
