@@ -134,7 +134,7 @@ fn addresses(
         addresses.entry(name).or_default().push(address);
     }
     for member in members.values() {
-        let of_pod = pods.map(|pods| pods.addresses.peer(&member.name));
+        let of_pod = pods.map(|pods| pods.peer(&member.name));
         for address in of_pod.into_iter().flatten() {
             addresses.entry(member.name.clone()).or_default().push(address);
         }
@@ -187,5 +187,16 @@ impl PodDirectory {
             stopped.extend(is_stopped.then(|| name.clone()));
         }
         Self { addresses, stopped }
+    }
+
+    /// Returns where to ask a member. DNS adds only doubt about one that has stopped: its name still leads to the old address
+    /// while it is cached, and after that to the name servers outside the cluster, which may be out of reach.
+    fn peer(&self, name: &str) -> Vec<String> {
+        let mut known = self.addresses.peer(name);
+        if self.stopped.contains(name) {
+            let by_name = self.addresses.by_name(name);
+            known.retain(|address| *address != by_name);
+        }
+        known
     }
 }
