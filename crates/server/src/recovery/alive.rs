@@ -133,10 +133,10 @@ fn addresses(
     for (name, address) in configured.chain(listed) {
         addresses.entry(name).or_default().push(address);
     }
-    for member in members.values() {
-        let of_pod = pods.map(|pods| pods.peer(&member.name));
-        for address in of_pod.into_iter().flatten() {
-            addresses.entry(member.name.clone()).or_default().push(address);
+    if let Some(pods) = pods {
+        // An empty list means that nobody is there, and a missing one that it is not known where to ask.
+        for member in members.values() {
+            addresses.entry(member.name.clone()).or_default().extend(pods.peer(&member.name));
         }
     }
     addresses
